@@ -1,16 +1,26 @@
-//! `--force-new-cluster` is refused only if it is needless: the others of its history have a leader, or can elect one with it.
+//! `--force-new-cluster` is refused only without data, or if it is needless:
+//! the others of its history have a leader, or can elect one with it.
 
 use std::collections::BTreeSet;
 
 use state::members::Member;
+use state::mutants::{self, Mutant};
 use state::terms::TermId;
-use state::{ClusterId, MemberId};
+use state::{ClusterId, MemberId, Term};
 
 use super::{Ask, Decision, Files, Inputs, Purpose, Reason, Replayed, Round, Step, Warning};
 use replication::history::{Applied, Relation, compare};
 use replication::places::{MemberResponse, Response};
 
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files, replayed: &Replayed) -> Decision {
+    // A bootstrap writes one entry in term 1 for each member, and a restore only the first.
+    if replayed.last.term == Term(1)
+        && replayed.last.index.0 > 1
+        && !mutants::is(Mutant::ForcedWithoutData)
+    {
+        return Err(Reason::NothingToForce);
+    }
+
     let ask = Ask::new(Purpose::Place, replayed.urls_of_others(files.member));
     let can_vote = files.directory.fence.is_none() && files.outdated.is_none();
     match inputs.round {

@@ -14,9 +14,6 @@ use super::{
 use replication::identity::Outdated;
 use replication::roster::ClusterReport;
 
-const NO_DATA_TO_FORCE: &str =
-    "--force-new-cluster: this member has no data: use a member that has some, or restore a backup";
-
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files) -> Decision {
     let flags = inputs.flags;
     if files.is_moving {
@@ -42,9 +39,7 @@ pub(super) fn decide(inputs: Inputs<'_>, files: &Files) -> Decision {
     check_marks(flags, files)?;
     let may_repair = may_repair(flags, files);
     match (&files.log, &files.loading) {
-        _ if flags.force_new_cluster && files.emptied().is_some() => {
-            Err(Reason::Damage(NO_DATA_TO_FORCE.to_owned()))
-        }
+        _ if flags.force_new_cluster && files.emptied().is_some() => Err(Reason::NothingToForce),
         (Log::Damaged(_) | Log::Other, _) if may_repair => {
             admission::decide(inputs, files, Cause::LogDamaged)
         }

@@ -35,6 +35,11 @@ pub(super) fn decide(inputs: Inputs<'_>) -> Decision {
 
 fn first_startup(inputs: Inputs<'_>) -> Decision {
     let flags = inputs.flags;
+    let has_others = !flags.others.is_empty() || !flags.rejoin.is_empty();
+    if flags.force_new_cluster && has_others && !mutants::is(Mutant::ForcedWithoutData) {
+        return Err(Reason::NothingToForce);
+    }
+
     let purpose = match flags.state {
         _ if !flags.rejoin.is_empty() => Purpose::Epoch,
         _ if flags.needs_discovery => return Ok(Step::Discover),
@@ -84,10 +89,16 @@ fn bootstrap(inputs: Inputs<'_>, round: &Round, Founder { cluster, member }: Fou
     let is_expected = |it: &MemberResponse| {
         it.has_quorum && it.report.cluster == cluster && it.report.member(member).is_some()
     };
-    match objections(inputs.found, inputs.flags, round).pop_first() {
-        Some(url) if !round.members().any(is_expected) => Ok(wait_for(inputs.flags, url)),
-        _ => Ok(Step::Bootstrap),
-    }
+    let objection = objections(inputs.found, inputs.flags, round).pop_first();
+    let Some(url) = objection.filter(|_| !round.members().any(is_expected)) else {
+        return Ok(Step::Bootstrap);
+    };
+
+    let reason = match round.responses.get(&url) {
+        Some(Response::Member(it)) if it.report.cluster != cluster => Reason::OtherCluster(url),
+        _ => Reason::Objection(url),
+    };
+    Ok(wait_for(inputs.flags, reason))
 }
 
 /// Checks the bootstrap of a member against one report.
@@ -107,6 +118,11 @@ pub fn check_bootstrap(member: MemberId, report: &ClusterReport) -> Result<(), R
 pub fn objections(found: &Found, flags: &Flags, round: &Round) -> BTreeSet<String> {
     let objects = |url: &&String| match round.responses.get(*url) {
         Some(Response::Waiting) => true,
+        Some(Response::Member(it))
+            if it.has_keys && !mutants::is(Mutant::KeysOfOtherClusterIgnored) =>
+        {
+            true
+        }
         // One without a list cannot tell who has run.
         Some(Response::Member(it)) if it.report.members.is_empty() => {
             round.senders.contains_key(*url) && !mutants::is(Mutant::DatalessVoterForgetsMembers)
@@ -120,9 +136,9 @@ pub fn objections(found: &Found, flags: &Flags, round: &Round) -> BTreeSet<Strin
     flags.others.keys().filter(objects).cloned().collect()
 }
 
-fn wait_for(flags: &Flags, url: String) -> Step {
+fn wait_for(flags: &Flags, reason: Reason) -> Step {
     Step::Wait(Waiting {
-        reason: Reason::Objection(url),
+        reason,
         ask: Ask::new(Purpose::Place, flags.others.keys()),
         without_data: Some(flags.founder.as_ref().map(|it| it.cluster).unwrap_or_default()),
         member: None,
@@ -151,7 +167,7 @@ fn join(inputs: Inputs<'_>, round: &Round) -> Decision {
     }
     match (refusal, objections(inputs.found, inputs.flags, round).pop_first()) {
         (Some(reason), _) => Err(reason),
-        (None, Some(url)) => Ok(wait_for(inputs.flags, url)),
+        (None, Some(url)) => Ok(wait_for(inputs.flags, Reason::Objection(url))),
         (None, None) if round.purpose == Purpose::Place => Ok(Step::Wait(Waiting {
             reason: Reason::Repair { cause: Cause::Empty, wait: Wait::Quorum },
             ask: Ask::new(Purpose::Place, round.responses.keys()),

@@ -32,6 +32,11 @@ pub enum Reason {
     )]
     Objection(String),
     #[error(
+        "{0} has data under another cluster id, as after a restore: restore the same backup for this member, or start it with \
+         --initial-cluster-state=existing"
+    )]
+    OtherCluster(String),
+    #[error(
         "{url} may have data, and does not respond ({error}): start all members in --initial-cluster"
     )]
     Silent { url: String, error: String },
@@ -107,6 +112,10 @@ pub enum Reason {
     )]
     NotAlone,
     #[error(
+        "--force-new-cluster: this member has no data: use a member that has some, or restore a backup"
+    )]
+    NothingToForce,
+    #[error(
         "--rejoin: no member responds at the URLs of --rejoin: start this one again when they can be reached, or without the flag if it \
          has rejoined already"
     )]
@@ -160,6 +169,8 @@ pub enum Remedy {
     ChooseHistory,
     #[error("Restore the other members too, or move its directory away.")]
     RestoreOthers,
+    #[error("Restore this member too, or let it join.")]
+    Join,
     #[error("Open a place.")]
     OpenPlace,
     #[error("Remove the member, and add it again with a new directory. Keep the old one.")]
@@ -202,6 +213,7 @@ impl Reason {
             | R::NoQuorum
             | R::NoResponse
             | R::RejoinSilent => Remedy::StartOthers,
+            R::OtherCluster(_) => Remedy::Join,
             R::NoPlace => Remedy::OpenPlace,
             R::TwoClusters | R::Unproved => Remedy::ChooseHistory,
             R::OtherFlags(_)
@@ -212,6 +224,7 @@ impl Reason {
             | R::TooManyLearners
             | R::Level(_)
             | R::NotAlone
+            | R::NothingToForce
             | R::RejoinRefused { .. }
             | R::RepairDisabled { .. } => Remedy::CorrectSettings,
             R::NoRepair(_)
@@ -238,6 +251,7 @@ impl Reason {
         let others = [
             Reason::Unmounted("DIR has lost its log".to_owned()),
             Reason::Objection(url()),
+            Reason::OtherCluster(url()),
             Reason::Silent { url: url(), error: "ERROR".to_owned() },
             Reason::OtherFlags(url()),
             Reason::DataWithoutQuorum(url()),
@@ -267,6 +281,7 @@ impl Reason {
                 highest: FormatLevel::HIGHEST,
             }),
             Reason::NotAlone,
+            Reason::NothingToForce,
             Reason::NoRoom("ERROR".to_owned()),
             Reason::RejoinSilent,
             Reason::Removed,

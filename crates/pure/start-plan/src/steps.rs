@@ -19,7 +19,7 @@ pub enum Step {
     Ask(Ask),
     /// Unlock the files, show the reason, and ask. Record the [`objections`](super::objections), and change nothing else.
     Wait(Waiting),
-    /// Create the directory and the log of a founder.
+    /// Create the directory and the log of a founder. Ignore `--force-new-cluster` from then on.
     Bootstrap,
     /// Set all files aside, and create an empty log for this member.
     Enter(Entry),

@@ -32,6 +32,10 @@ impl Startup {
             tracing::info!("no member has data: bootstrapping a new cluster");
         }
         self.round.iter().for_each(super::bootstrap::warn_of_other_token);
+        // Its mark would make this member ignore the cluster that it may have lost.
+        self.config.force_new_cluster = false;
+        self.flags.force_new_cluster = false;
+
         let founder = self.listed.bootstrap()?;
         self.claim(founder.cluster_id, founder.member_id, Layout::Member)?;
         self.lift_fence()?;
