@@ -1,5 +1,6 @@
 //! The startup of a process without data. With `new` and `existing` it does what etcd does, unless its member has run before.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use state::mutants::{self, Mutant};
@@ -148,10 +149,15 @@ fn wait_for(flags: &Flags, reason: Reason) -> Step {
 /// A member that lags behind may not know this one yet, so one report that fits is enough.
 fn join(inputs: Inputs<'_>, round: &Round) -> Decision {
     let mut refusal = None;
-    for (url, response) in &round.responses {
-        let (Response::Member(response), Some(fit)) = (response, round.fits.get(url)) else {
-            continue;
-        };
+    let fits = round.responses.iter().filter_map(|(url, response)| match response {
+        Response::Member(response) => Some((response, round.fits.get(url)?)),
+        _ => None,
+    });
+    let mut fits: Vec<_> = fits.collect();
+    // A member that was restored alone lists the same URLs, with ids that the cluster has replaced.
+    fits.sort_by_key(|(it, _)| Reverse(it.report.members.iter().map(|row| row.applied).max()));
+
+    for (response, fit) in fits {
         let fit = if response.is_metastore {
             fit.clone().map_err(Reason::Misfit)
         } else {
