@@ -84,11 +84,25 @@ impl Round {
 
     /// The member that has the peer URL of this process, in a cluster that can repair it.
     pub fn repairable_place(&self, cluster: Option<ClusterId>) -> Option<Place<'_>> {
+        self.repairable_place_among(cluster, &self.own_ids)
+    }
+
+    /// The member that has bootstrapped again. The URL in its flags may be out of date.
+    pub fn place_of_founder(&self, cluster: ClusterId, member: MemberId) -> Option<Place<'_>> {
+        self.repairable_place_among(Some(cluster), &[member])
+            .or_else(|| self.repairable_place(Some(cluster)))
+    }
+
+    fn repairable_place_among(
+        &self,
+        cluster: Option<ClusterId>,
+        ids: &[MemberId],
+    ) -> Option<Place<'_>> {
         let reports = self.members().map(|it| &it.report);
         let reports = reports.filter(|it| {
             it.active_level >= FormatLevel::REPAIR && cluster.is_none_or(|id| id == it.cluster)
         });
-        find_place(&reports.collect::<Vec<_>>(), &self.own_ids)
+        find_place(&reports.collect::<Vec<_>>(), ids)
     }
 
     /// The process that has responded instead of the listed member. Its objection counts, and its consent does not.

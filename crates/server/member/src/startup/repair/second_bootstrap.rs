@@ -38,7 +38,9 @@ pub(super) async fn watch(handle: &MemberHandle, data_dir: &DataDir) {
             let mut asker = Asker::new(&config, &dialer);
             asker.seeker = Some(seeker);
             let round = asker.ask(&Ask::new(Purpose::Bootstrap, &urls)).await;
-            if let Some(place) = round.repairable_place(Some(data_dir.stamp().cluster)) {
+            if let Some(place) =
+                round.place_of_founder(data_dir.stamp().cluster, handle.member_id())
+            {
                 // The core thread may have ended.
                 let _ = handle.send(CoreInput::Failed(CoreError::BootstrappedAgain(
                     place.report.members.clone(),
