@@ -65,8 +65,9 @@ pub struct Superseded {
     pub recovery: Arc<Recovery>,
 }
 
-const REJOIN: &str = "Leave it stopped, remove it with `metastorectl member remove` at one of the other members, and add it again \
-    with `metastorectl member add`. Then start it with a new data directory, --initial-cluster-state=existing and the \
+const REJOIN: &str = "Leave it stopped, remove it with `metastorectl member remove` at one of the other members, which must \
+    have a leader with the data, and add it again with `metastorectl member add`. Then start it with a new data directory, \
+    --initial-cluster-state=existing and the \
     --initial-cluster that `member add` prints. If the others have no quorum, first run `metastorectl recover`: \
     see \"Most members are lost\" in docs/repair.md";
 

@@ -167,16 +167,17 @@ impl fmt::Display for Wait {
                 "its earlier data directory was encrypted: start it again with its encryption key"
             }
             Wait::OtherHistory => {
-                "another member has another history, and both are kept: stop the members with the wrong one, move their data \
-                 directories away, and start them again"
+                "another member has another history, and both are kept: stop the members with the wrong one. Once the others have a \
+                 leader, if necessary after `metastorectl recover`, move the wrong data directories away, and start those members again"
             }
             Wait::Unproved => {
-                "nothing proves that the cluster has all of its data: if it does, stop this member, move its data directory away, \
-                 and start it again"
+                "nothing proves that the cluster has all of its data: if it has a leader with that data, stop this member, move its \
+                 data directory away, and start it again"
             }
             Wait::Replaced => {
                 "it was restored, and other members still run the cluster from before: restore them as well. To return to \
-                 that cluster instead, stop this member, move its data directory away, and start it again"
+                 that cluster instead, check that it has a leader with the data, then stop this member, move its data directory \
+                 away, and start it again"
             }
             Wait::NewerMember => {
                 "another member has committed entries that it lacks: if no voter has them, run `metastorectl recover`"

@@ -55,8 +55,8 @@ pub struct Files {
 }
 
 /// What is wrong with [`Log::Other`].
-pub const OTHER_LOG: &str = "the data directory was last used with another log: mount the disk that has that one, or move this log and the \
-    data directory away";
+pub const OTHER_LOG: &str = "the data directory was last used with another log: mount the disk that has that one. If it is lost \
+    and the other members have a leader with the data, move this log and the data directory away";
 
 /// The log of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,14 +21,16 @@ pub enum Reason {
     #[error("this member {}", fenced(*.cause, *.wait))]
     Repair { cause: Cause, wait: Wait },
     #[error(
-        "{0}. If --wal-dir is not mounted, mount it. If that disk is lost, move the data directory away"
+        "{0}. If --wal-dir is not mounted, mount it. If that disk is lost, first check that the other members have a leader with \
+         the data, and only then move the data directory away. If they have lost their data too, stop this member and salvage its \
+         files with `metastore repair`"
     )]
     Unmounted(String),
     #[error("this process {ASKS}")]
     Asking,
     #[error(
-        "{0} has had data of this cluster: start that member, or run `metastorectl recover` at one that has the data. To start over, \
-         start it with an empty data directory"
+        "{0} has had data of this cluster: start that member, or run `metastorectl recover` at one that has the data. To start over \
+         and give up that data, start it with an empty data directory"
     )]
     Objection(String),
     #[error(
@@ -55,8 +57,8 @@ pub enum Reason {
     #[error("two clusters list its peer URL: stop the members of the wrong one")]
     TwoClusters,
     #[error(
-        "nothing proves that the cluster has all of its data: if it does, stop this process, move its data directory away or delete \
-         its volume, and start it again"
+        "nothing proves that the cluster has all of its data: if it has a leader with that data, stop this process, move its data \
+         directory away or delete its volume, and start it again"
     )]
     Unproved,
     #[error(
@@ -153,7 +155,7 @@ pub enum Remedy {
     StartOthers,
     #[error("Start the other members. If they are lost, stop this one and recover.")]
     RecoverWithout,
-    #[error("Mount the disk.")]
+    #[error("Mount the disk. If it is lost and no leader has the data, salvage the files.")]
     Mount,
     #[error("Run `repair allow`.")]
     AllowRepair,
@@ -165,9 +167,11 @@ pub enum Remedy {
     CorrectSettings,
     #[error("Stop the other process of this member.")]
     StopClone,
-    #[error("Choose one history, and move the other directories away. Keep them.")]
+    #[error(
+        "Choose one history. Once it has a leader, move the other directories away. Keep them."
+    )]
     ChooseHistory,
-    #[error("Restore the other members too, or move its directory away.")]
+    #[error("Restore the other members too. Or, if they have a leader, move its directory away.")]
     RestoreOthers,
     #[error("Restore this member too, or let it join.")]
     Join,
