@@ -29,6 +29,7 @@
 use std::collections::BTreeMap;
 
 use raft::StateRole;
+use state::mutants::{self, Mutant};
 use state::repair::Cause;
 use state::{EntryId, LogIndex, MemberId};
 
@@ -131,7 +132,9 @@ impl Consensus {
         }
 
         if self.raw.raft.state == StateRole::Leader {
-            if self.replacement.pause == 0 {
+            if self.replacement.pause == 0
+                && (self.replacement.is_snapshot_missing || self.has_successor())
+            {
                 self.replacement.pause = 2 * self.config.election_ticks;
                 self.transfer(None);
             }
@@ -145,6 +148,16 @@ impl Consensus {
             // There is no leader, or raft has already asked.
             tracing::debug!("raft does not ask for a snapshot now: {error}");
         }
+    }
+
+    /// Whether a voter could lead at once. A leader takes no writes while its successor catches up.
+    fn has_successor(&self) -> bool {
+        let raft = &self.raw.raft;
+        let successor = self.best_successor().filter(|id| !self.repair.lacks_data(MemberId(*id)));
+        successor
+            .and_then(|id| raft.prs().get(id))
+            .is_some_and(|it| it.matched >= raft.raft_log.committed)
+            || mutants::is(Mutant::RepairStopsQuorum)
     }
 
     /// Withdraws the request for a state when a message of a later term arrives, before raft sends it to the new leader.
