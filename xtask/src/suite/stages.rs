@@ -10,7 +10,11 @@ use crate::steps::{WORKSPACE, build, cargo, output, run, script, succeeds, timed
 
 pub(crate) const TEST_FULL: &[Stage] = &[
     Stage { name: "product", about: "`make test ENGINE=rocksdb`", run: product },
-    Stage { name: "tools", about: "the simulator, benchmarks, fuzz corpora and xtask", run: tools },
+    Stage {
+        name: "tools",
+        about: "the simulator, a sample of the faults of files, benchmarks, fuzz corpora and xtask",
+        run: tools,
+    },
     Stage { name: "e2e", about: "the programs as processes", run: e2e },
     Stage { name: "ignored", about: "tests of the crates that need other programs", run: ignored },
     Stage { name: "doctests", about: "those of the client and the tools", run: doctests },
@@ -23,6 +27,7 @@ pub(crate) const TEST_FULL: &[Stage] = &[
 
 pub(crate) const TEST_ALL: &[Stage] = &[
     Stage { name: "long", about: "most tests, with long searches and coverage", run: long },
+    Stage { name: "file-faults", about: "every fault of every real file", run: file_faults },
     Stage { name: "upgrades", about: "clusters with earlier releases", run: upgrades },
     Stage { name: "sanitizers", about: "short runs of the fuzzer", run: sanitizers },
     Stage {
@@ -55,7 +60,7 @@ const MAKE_TEST: [&str; 3] = [
 ];
 
 // Filters of nextest.
-const TOOLS: &str = "package(/^(bench|compat|fuzz|sim|state-model|testkit|xtask)$/)";
+const TOOLS: &str = "package(/^(bench|compat|file-faults|fuzz|sim|state-model|testkit|xtask)$/)";
 const WITHOUT_ROCKSDB: &str = "test(/^process::engines::a_binary_without_rocksdb_/)";
 const SANITIZERS: &str = "test(/^fuzz::tests::sanitized::/)";
 const PACKAGES: &str = "(package(e2e) & test(/^(image|packages::booted|portable)::/))";
@@ -64,6 +69,9 @@ const UPGRADES: &str = "test(/^cluster::upgrade::|^drill::an_upgraded_cluster_\
 
 /// See `state::testing::search_scale`.
 const SEARCH_SCALE: &str = "METASTORE_SEARCH_SCALE";
+
+/// The variable that selects the runs of `dev/file-faults`.
+const FILE_FAULTS: &str = "FILE_FAULTS";
 
 /// The scripts that put etcd, its tests, the client programs, Playwright and Kubernetes' API server into the user's cache.
 const REFERENCE_BUILDS: &[&[&str]] = &[
@@ -134,6 +142,13 @@ fn long(suite: &mut Suite<'_>) -> anyhow::Result<()> {
     suite.run_tests("all", &["--run-ignored=all", "-E", &filter])?;
     suite.run_doctests(WORKSPACE)?;
     suite.end_coverage()
+}
+
+fn file_faults(suite: &mut Suite<'_>) -> anyhow::Result<()> {
+    let selection = std::env::var_os(FILE_FAULTS).unwrap_or_else(|| "all".into());
+    suite.variables.insert(FILE_FAULTS, selection);
+
+    suite.run_tests("all", &["--no-capture", "-E", "binary_id(file-faults::enumeration)"])
 }
 
 fn upgrades(suite: &mut Suite<'_>) -> anyhow::Result<()> {

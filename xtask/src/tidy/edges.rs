@@ -64,6 +64,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
+    ("file-faults", &["testkit"], &[]),
     ("e2e", &["compat"], &["replication", "sim", "state"]),
     ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
