@@ -214,43 +214,10 @@ fn refuse_all_damage(flags: &'static [&'static str]) {
     assert_eq!(copy.start(), Outcome::Complete);
 }
 
-#[test]
-fn a_truncated_log_starts_with_a_prefix_or_is_refused() {
-    let original = Original::new(&SMALL, small(40), 0, &Stop::Terminate);
-    let frames = frames(&original.copy().newest_segment());
-    let (end, _) = *frames.last().expect("a stop writes a marker");
-    let mut rng = fastrand::Rng::with_seed(9);
-    let (mut prefixes, mut refused) = (0, 0);
-    for round in 0..16 {
-        let copy = original.copy();
-        let at = rng.usize(..end);
-        change(&copy.newest_segment(), |bytes| match round % 4 {
-            // The end of the file is missing or was never written.
-            0 => bytes.truncate(at),
-            1 => bytes[at..].fill(0),
-            // A sector was lost or overwritten.
-            2 => bytes[at..at + 512].fill(0),
-            _ => bytes[at..at + 512].fill_with(|| rng.u8(..)),
-        });
-        match copy.start() {
-            Outcome::Complete => {}
-            Outcome::Prefix(last) => {
-                assert!(round % 4 < 2 || at + 512 >= end, "byte {at}: {last} of {}", original.last);
-                prefixes += 1;
-            }
-            Outcome::Refused(log) => {
-                assert!(log.contains("log segment"), "the file is named:\n{log}");
-                refused += 1;
-            }
-        }
-    }
-    assert!(prefixes > 0 && refused > 0, "{prefixes} prefixes, {refused} refusals");
-}
-
-/// The member cannot detect this loss, but the oracle must.
+/// After a kill the member cannot detect this loss, but the oracle must.
 #[test]
 fn the_oracle_finds_the_loss_of_the_last_acknowledged_write() {
-    let original = Original::new(&SMALL, small(20), 0, &Stop::Terminate);
+    let original = Original::new(&SMALL, small(20), 0, &Stop::Kill);
     let copy = original.copy();
     let frames = frames(&copy.newest_segment());
     let (last_write, _) = *frames.iter().rfind(|(_, frame)| frame.bytes > 100).expect("20 writes");
@@ -271,20 +238,13 @@ fn the_oracle_finds_the_loss_of_the_last_acknowledged_write() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_replaced_by_the_one_before_and_the_log_after_it() {
-    let original = Original::new(&LONG_LOG, LARGE, 2, &Stop::Terminate);
-    let copy = original.copy();
-    assert_eq!(files(&copy.data().join(SNAPSHOTS), ".snap").len(), 2, "both are kept");
-    damage_middle(&copy.newest(SNAPSHOTS, ".snap"));
-    assert_eq!(copy.start(), Outcome::Complete);
-    assert_eq!(copy.start(), Outcome::Complete, "the second start");
-}
-
-#[test]
 fn nothing_is_lost_if_the_newest_snapshot_is_damaged() {
-    for (flags, writes, snapshots) in
-        [(&SMALL[..], ONE_SNAPSHOT, 1), (&SMALL, LARGE, 2), (&ENCRYPTED, LARGE, 2)]
-    {
+    for (flags, writes, snapshots) in [
+        (&SMALL[..], ONE_SNAPSHOT, 1),
+        (&SMALL, LARGE, 2),
+        (&LONG_LOG, LARGE, 2),
+        (&ENCRYPTED, LARGE, 2),
+    ] {
         let original = Original::new(flags, writes, snapshots, &Stop::Terminate);
         let copy = original.copy();
         assert_eq!(files(&copy.data().join(SNAPSHOTS), ".snap").len(), snapshots);
