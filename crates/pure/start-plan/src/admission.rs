@@ -137,7 +137,8 @@ fn wait_for_admission(inputs: Inputs<'_>, application: Application, reason: Reas
     ask.question.member = files.map_or(member, |it| it.member);
 
     // An admission takes the vote from the old directory, which a mount may still bring back.
-    let lack_of_room = inputs.found.lack_of_room.clone();
+    let lack_of_room =
+        inputs.found.lack_of_room.clone().filter(|_| !mutants::is(Mutant::AppliesWithoutRoom));
     ask.application = lack_of_room.is_none().then_some(application);
     let reason = lack_of_room.map_or(reason, Reason::Unwritable);
 

@@ -22,7 +22,14 @@ pub(super) fn decide(inputs: Inputs<'_>) -> Decision {
     if flags.waits_for_place() {
         return place::decide(inputs, Volume::Empty);
     }
-    let step = first_startup(inputs)?;
+    let step =
+        first_startup(inputs).map_err(|reason| match (&reason, &inputs.found.lack_of_room) {
+            // The advice to replace the member is wrong if its volume is only not mounted.
+            (Reason::AlreadyBootstrapped(_) | Reason::ClusterExists, Some(error)) => {
+                Reason::Unwritable(error.clone())
+            }
+            _ => reason,
+        })?;
     let ids = match &step {
         Step::Bootstrap => flags.founder.as_ref().ok().map(|it| (it.cluster, it.member)),
         Step::Enter(entry) => Some((entry.cluster, entry.member)),

@@ -259,6 +259,7 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
 
     let repairs = flags.auto_repair && !flags.force_new_cluster;
     match step {
+        Step::Bootstrap | Step::Enter(_) if flags.force_new_cluster => false,
         Step::Bootstrap if flags.waits_for_place() => {
             files.is_none() && others == [Other::Empty; 2]
         }
@@ -311,6 +312,7 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
         Step::TakeOver => found.has_etcd_data,
         Step::Discover => files.is_none() && flags.needs_discovery,
         Step::Restart => has(|it| matches!(it.loading, Loading::Failed(Fault::Outgrown, _))),
+        Step::Stop(Reason::AlreadyBootstrapped(_)) => found.lack_of_room.is_none(),
         Step::Stop(_) => true,
     }
 }
@@ -348,6 +350,21 @@ fn an_objection_lasts_until_its_own_source_responds_without_data() {
             "{others:?}"
         );
     }
+}
+
+#[test]
+fn a_founder_finds_its_member_after_its_peer_url_has_changed() {
+    let responses = [(url(2), response(Other::WithQuorum))].into();
+    let round = Round::new(Purpose::Bootstrap, responses, &[url(9)]);
+    assert_eq!(round.place_of_founder(CLUSTER, OWN).map(|it| it.member), Some(OWN));
+    assert!(round.place_of_founder(ClusterId(8), OWN).is_none());
+}
+
+#[test]
+fn a_forced_process_without_data_bootstraps_if_it_lists_nobody() {
+    let alone = Flags::new(Founder { cluster: CLUSTER, member: OWN }, NEW_DIRECTORY);
+    let flags = Flags { force_new_cluster: true, ..alone };
+    assert_eq!(decide(&Found::default(), &flags, None), Step::Bootstrap);
 }
 
 #[test]
