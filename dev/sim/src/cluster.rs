@@ -423,7 +423,7 @@ impl Cluster {
             self.refused_to_start(id);
             return Ok(());
         }
-        let Replayed { after, entries, confirmed } = started?;
+        let Replayed { after, entries, confirmed, .. } = started?;
         for write in confirmed {
             self.durability.appended(id, &write);
             self.durability.persisted(id, write.number);

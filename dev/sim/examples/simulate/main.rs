@@ -4,7 +4,8 @@
 //! simulate run --hours 10 --jobs 2           new seeds until so much time was simulated
 //! simulate run --seed 7 --without kill       one run, with a part of its settings switched off
 //! simulate run --seed 7 NAME                 one run with a deliberate bug
-//! simulate startups --from 0 --seeds 1331    the search of startups; `--seed 7 --log debug` shows one run
+//! simulate startups --from 0 --seeds 1728    the search of startups; `--seed 7 --log debug` shows one run
+//! simulate cases --seeds 10                  the fixed orders of faults, with the timing of each seed
 //! simulate mutants [NAME…]                   searches deliberate bugs and records their seeds; with the feature `mutants`
 //! simulate mutants --replay [NAME…]          runs only the recorded seeds
 //! ```
@@ -63,7 +64,8 @@ fn main() -> ExitCode {
     let passed = match task.as_str() {
         "run" if options.seed.is_some() => hours::replay(&options.replay, options.log),
         "run" => hours::run(options.hours, options.jobs, options.from),
-        "startups" => startups::run(&options),
+        "startups" => startups::run(&options, |seed| sim::cluster::startups::run(seed).map(drop)),
+        "cases" => startups::run(&options, sim::cluster::startups::run_cases),
         #[cfg(feature = "mutants")]
         "mutants" => {
             let seeds = options.seeds.unwrap_or(mutants::SEEDS_MAX);

@@ -15,13 +15,17 @@ use crate::mutant_seeds::MutantSeeds;
 pub(crate) const SEEDS_MAX: u64 = 10_000;
 
 /// The seeds of these are those of the search of startups.
-const OF_STARTUPS: [Mutant; 6] = [
+const OF_STARTUPS: [Mutant; 10] = [
     Mutant::LostLogSetAsideAtOnce,
     Mutant::RecoveryMixesHistories,
     Mutant::DatalessVoterForgetsMembers,
     Mutant::StandbyDeletesState,
     Mutant::AnyLeaderIsSource,
     Mutant::AnySenderConsents,
+    Mutant::DatalessVoterForgetsProgress,
+    Mutant::ForcedWithoutData,
+    Mutant::KeysOfOtherClusterIgnored,
+    Mutant::AppliesWithoutRoom,
 ];
 
 /// Searches those with the given names, or all, prints how many seeds each took, and records the last of these seeds. Returns
@@ -101,10 +105,13 @@ fn count_in_parallel(
 /// Returns the first line of what goes wrong in this seed with the mutant, or why the seed does not catch it.
 fn catch(mutant: Mutant, seed: u64) -> Result<String, String> {
     let is_of_startup = OF_STARTUPS.contains(&mutant);
+    let is_of_cases = mutant == Mutant::RepairStopsQuorum;
     let failure = |mutant| {
         switch_to(mutant);
         let what = if is_of_startup {
             guarded(|| startups::run(seed)).err()?
+        } else if is_of_cases {
+            guarded(|| startups::run_cases(seed)).err()?
         } else {
             attempt(&Replay::of_seed(seed)).err()?
         };

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sim::cluster::startups::{self, COMBINATIONS};
+use sim::cluster::startups::COMBINATIONS;
 
 use crate::attempt::guarded;
 use crate::{Options, hours};
 
 /// Returns whether all have passed.
-pub(crate) fn run(options: &Options) -> bool {
+pub(crate) fn run(options: &Options, run_seed: fn(u64) -> Result<(), String>) -> bool {
     hours::print_log(options.log);
     let first = options.seed.or(options.from).unwrap_or(0);
     let count = options.seed.map_or(options.seeds.unwrap_or(COMBINATIONS), |_| 1);
@@ -17,7 +17,7 @@ pub(crate) fn run(options: &Options) -> bool {
         for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
             .take_while(|seed| *seed < first + count)
         {
-            if let Err(what) = guarded(|| startups::run(seed)) {
+            if let Err(what) = guarded(|| run_seed(seed)) {
                 println!("seed {seed}: {what}");
                 failed.fetch_add(1, Ordering::Relaxed);
             }

@@ -148,6 +148,8 @@ pub(super) struct Replayed {
     pub(super) entries: Vec<CommittedEntry>,
     /// What the start has made durable in its place.
     pub(super) confirmed: Vec<LogWrite>,
+    /// The end of its log before `--force-new-cluster` has added the removals.
+    pub(super) forced_at: Option<EntryId>,
 }
 
 /// An engine whose state can be saved while the state machine uses it.
@@ -252,6 +254,18 @@ impl Member {
             .is_some()
     }
 
+    /// Whether it can replay its log without a saved state.
+    pub(super) fn has_whole_log(&self) -> bool {
+        let log = CheckedLog::open(&self.disk, self.cluster, self.id).ok().flatten();
+        log.and_then(CheckedLog::first_committed) == Some(LogIndex(1))
+            && !self.continues_after_snapshot()
+    }
+
+    /// The last entry of its saved state.
+    pub(super) fn saved_index(&self) -> LogIndex {
+        self.saved.entry.index
+    }
+
     pub(super) fn has_state(&self) -> bool {
         self.lost.is_none() && !self.continues_after_snapshot()
     }
@@ -289,9 +303,9 @@ impl Member {
         }
         let missing_entry = missing.as_ref().map(SnapshotMark::entry);
         let after = missing_entry.unwrap_or(self.saved.entry).index;
-        let mut entries = Vec::new();
+        let mut replayed = Replayed { after, entries: Vec::new(), confirmed, forced_at: None };
         let (mut consensus, state) = match missing {
-            None => self.replay(config, log, state, &mut entries)?,
+            None => self.replay(config, log, state, &mut replayed)?,
             Some(_) if self.is_alone => return Err(self.refused(&"it has no state").into()),
             Some(mark) => {
                 rare.add(Rare::StartedWithoutSnapshot);
@@ -324,7 +338,7 @@ impl Member {
             disk_planner: DiskPlanner::default(),
             saved_index: self.saved.entry.index,
         });
-        Ok(Replayed { after, entries, confirmed })
+        Ok(replayed)
     }
 
     /// Returns the snapshot that the log continues after, if that is missing.
@@ -393,7 +407,9 @@ impl Member {
         let mark = consensus::lost_state(config, log.expect("it was just read"), &mut peers);
         let mark = mark.map_err(|error| self.unfit(&error))?;
 
-        if self.lost.as_ref().is_some_and(|(known, _)| known.is_replaced_by(&peers)) {
+        if self.lost.as_ref().is_some_and(|(known, _)| {
+            known.is_replaced_by(&peers) || known.lacks_progress_of(&peers)
+        }) {
             self.lost = Some((peers, cause));
         }
         Ok(Some(mark))
@@ -426,13 +442,13 @@ impl Member {
         }
     }
 
-    /// Applies the committed entries of the log, and adds them to `entries`.
+    /// Applies the committed entries of the log, and adds them to `result`.
     fn replay(
         &self,
         config: Config,
         log: CheckedLog<&Disk>,
         state: State,
-        entries: &mut Vec<CommittedEntry>,
+        result: &mut Replayed,
     ) -> Result<(Consensus, State), Refusal> {
         let older = self.older.as_ref().map(|older| older.entry);
         let mut restart = Restart::new(config, log, engine_state(&state), older);
@@ -440,12 +456,18 @@ impl Member {
         while !self.defers_replay
             && let Some(entry) = restart.next_committed().map_err(|error| self.unfit(&error))?
         {
-            entries.push(entry.clone());
+            result.entries.push(entry.clone());
             replayed.apply(entry).map_err(|error| self.refused(&error))?;
         }
         let state = replayed.finish().map_err(|error| self.refused(&error))?;
-        let finished =
-            if self.is_alone { restart.finish_alone().map(|(it, _)| it) } else { restart.finish() };
+        let finished = if self.is_alone {
+            restart.finish_alone().map(|(consensus, last)| {
+                result.forced_at = Some(last);
+                consensus
+            })
+        } else {
+            restart.finish()
+        };
         Ok((finished.map_err(|error| self.unfit(&error))?, state))
     }
 

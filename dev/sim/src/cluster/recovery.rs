@@ -175,7 +175,12 @@ impl Cluster {
         let keyspaces = self.committed.keyspaces();
         let are_answered = self.clients.iter().all(Client::is_idle);
         let have_seen = self.watchers.iter().all(|watcher| watcher.has_seen_all(&self.committed));
+        // A sole voter has nobody to get a state from.
+        let is_replacing = members.clone().filter_map(|it| it.running.as_ref()).any(|it| {
+            it.consensus.repair_status().cause.is_some() && it.consensus.position().voters.len() > 1
+        });
         have_applied
+            && !is_replacing
             && self.damaged.is_none()
             && self.impostor.is_none()
             && self.are_repairs_complete()

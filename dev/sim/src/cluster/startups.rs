@@ -11,10 +11,12 @@
 //! | `site` | time, connections and clients |
 //! | `operator` | the commands, and the remedies |
 //! | `ledger` | what was acknowledged, and which losses are accepted |
+//! | `cases` | fixed orders of faults, each with its right outcome |
 //! | `scripts` | five exchanges as text |
 //!
 //! Disks and messages take no time here. [`run`](super::run) has the faults within a run.
 
+mod cases;
 mod conditions;
 mod ledger;
 mod machine;
@@ -30,6 +32,7 @@ use start_plan::{InitialState, Remedy};
 
 use super::settings::pick;
 use crate::checks::Violation;
+pub use cases::run_cases;
 pub use conditions::Condition;
 pub use ledger::Accepted;
 pub use operator::Act;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sim::cluster::startups::{COMBINATIONS, Condition, Plan, Report, SCRIPTS, run};
+use sim::cluster::startups::{COMBINATIONS, Condition, Plan, Report, SCRIPTS, run, run_cases};
 
 use crate::scaled;
 
@@ -21,12 +21,19 @@ fn members_start_safely_and_their_advice_leads_out() {
 }
 
 #[test]
+fn fixed_orders_of_faults_have_the_right_outcome() {
+    for seed in 0..scaled(3) {
+        run_cases(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
+    }
+}
+
+#[test]
 fn consecutive_seeds_have_every_combination() {
     let first_three = |seed| {
         format!("{:?}", &Plan::new(seed, &mut fastrand::Rng::with_seed(seed)).conditions[..3])
     };
     let all: BTreeSet<_> = (0..COMBINATIONS).map(first_three).collect();
-    assert_eq!((all.len(), Condition::ALL.len()), (1_331, 11));
+    assert_eq!((all.len(), Condition::ALL.len()), (1_728, 12));
 }
 
 /// `UPDATE_GOLDENFILES=1` rewrites the files.

@@ -1,8 +1,9 @@
 //! Creates a cluster with a history, and leaves each volume in its condition.
 
 use replication::consensus;
+use replication::known_peers::KnownPeers;
 use start_plan::{InitialState, Log};
-use state::Term;
+use state::{ClusterId, Term};
 
 use super::Plan;
 use super::ledger::Accepted;
@@ -15,6 +16,9 @@ use crate::cluster::report::Counts;
 use crate::cluster::settings::{CLUSTER, pick};
 use crate::disk::Disk;
 
+/// A restore computes the id from the flags and from the backup.
+const RESTORED_CLUSTER: ClusterId = ClusterId(CLUSTER.0 + 2);
+
 /// How a member is found in the morning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -25,11 +29,15 @@ pub enum Condition {
     Down,
     Emptied,
     OldCopy,
+    /// Or its newest segment is lost, or the whole disk of `--wal-dir`. It may be read-only.
     DamagedLog,
-    /// The disk may lack room for a second one.
+    /// The startup or the running member finds that. The disk may lack room for a second state, and
+    /// the record of the members may be damaged too.
     DamagedState,
     /// With or without `--wal-dir`.
     NoLogMount,
+    /// The whole volume is missing, and its mount point is read-only.
+    NoMount,
     /// It is behind, and a snapshot does not fit.
     NoRoom,
     /// A copy runs at another address.
@@ -38,7 +46,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub const ALL: [Condition; 11] = {
+    pub const ALL: [Condition; 12] = {
         use Condition as C;
         [
             C::Sound,
@@ -49,6 +57,7 @@ impl Condition {
             C::DamagedLog,
             C::DamagedState,
             C::NoLogMount,
+            C::NoMount,
             C::NoRoom,
             C::Cloned,
             C::Restored,
@@ -57,7 +66,10 @@ impl Condition {
 
     pub(super) fn can_be_undone(self) -> bool {
         use Condition as C;
-        matches!(self, C::Sound | C::Behind | C::Down | C::NoLogMount | C::NoRoom | C::Cloned)
+        matches!(
+            self,
+            C::Sound | C::Behind | C::Down | C::NoLogMount | C::NoMount | C::NoRoom | C::Cloned
+        )
     }
 }
 
@@ -148,11 +160,12 @@ impl Site {
     fn forget_uncommitted(&mut self, at: usize) -> Result<(), Violation> {
         let mut copy = self.copy(at)?.member;
         copy.start(self.config(copy.cluster, copy.id), 0, &mut Counts::default(), &mut self.rng)?;
+        self.volume(at).last_report = copy.report();
         self.volume(at).keys = copy.running.expect("it has started").keys();
         Ok(())
     }
 
-    fn copy(&mut self, at: usize) -> Result<Volume, Violation> {
+    pub(super) fn copy(&mut self, at: usize) -> Result<Volume, Violation> {
         let own = self.machines[at].volume.as_ref().expect("it runs");
         let copy = Volume::new(own.member.copy(&mut self.rng)?, Log::Sound);
         Ok(Volume {
@@ -175,11 +188,22 @@ impl Site {
             Condition::Down => {}
             Condition::Emptied => self.machines[at].volume = None,
             Condition::OldCopy => self.machines[at].volume = Some(copy),
-            Condition::DamagedLog => {
-                self.volume(at).files.log = Log::Damaged("a checksum fails".to_owned().into())
+            Condition::DamagedLog if self.rng.u8(..4) == 0 => {
+                self.volume(at).files.log = Log::Unmounted("the log is lost".to_owned())
             }
+            Condition::DamagedLog => {
+                self.volume(at).files.log = Log::Damaged("a checksum fails".to_owned().into());
+                self.machines[at].is_read_only = self.rng.u8(..4) == 0;
+            }
+            Condition::NoMount => self.unmount(at),
             Condition::DamagedState => {
-                self.volume(at).is_rotten = true;
+                let kind = self.rng.u8(..8);
+                let volume = self.volume(at);
+                volume.has_damaged_value = kind < 2;
+                volume.is_rotten = !volume.has_damaged_value;
+                if kind == 2 {
+                    volume.files.peers = KnownPeers::default();
+                }
                 self.machines[at].room = if draw { Room::OneState } else { Room::Plenty };
             }
             Condition::NoLogMount => {
@@ -201,13 +225,16 @@ impl Site {
     }
 
     pub(super) fn restore(&mut self, at: usize) -> Result<(), Violation> {
-        let (rows, config): (Vec<_>, _) =
-            ((0..self.founders).map(founder_row).collect(), self.config(CLUSTER, founder_id(at)));
+        let (rows, config): (Vec<_>, _) = (
+            (0..self.founders).map(founder_row).collect(),
+            self.config(RESTORED_CLUSTER, founder_id(at)),
+        );
         let first =
             consensus::restored(&config, 99, RESTORED, Term(1), consensus::encode_members(&rows));
         let mut volume = Volume::new(Member::new(&config, first, 0, &mut self.rng), Log::Sound);
         volume.member.restore(self.backup.as_ref().expect("it was made"), &rows)?;
         (volume.files.was_restored, volume.excuse) = (true, Some(Accepted::Restored));
+        self.mount(at);
         self.machines[at].end(Process::Off);
         self.machines[at].volume = Some(volume);
         Ok(())
@@ -232,8 +259,20 @@ impl Site {
             > 0
     }
 
+    pub(super) fn unmount(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        machine.absent_volume = machine.volume.take();
+        machine.is_read_only = true;
+    }
+
     /// The disk covers whatever was written in its place.
     pub(super) fn mount(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        if std::mem::take(&mut machine.is_read_only) {
+            machine.volume = machine.absent_volume.take().or(machine.volume.take());
+            machine.restart();
+        }
+
         let Some(volume) = &mut self.machines[at].volume else { return };
         if let Some((disk, is_replaced)) = volume.unmounted.take() {
             (volume.member.disk, volume.files.log) =

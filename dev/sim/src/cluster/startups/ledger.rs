@@ -167,6 +167,23 @@ impl Site {
         Ok(())
     }
 
+    /// A member that votes without its state must expose every old copy that it would with it.
+    pub(super) fn check_progress(&self, at: usize) -> Result<(), Violation> {
+        let volume = self.machines[at].active().filter(|it| it.member.lost.is_some());
+        let reports = volume.and_then(|it| it.last_report.as_ref().zip(it.member.report()));
+        let Some((before, now)) = reports else { return Ok(()) };
+
+        for row in &now.members {
+            let id = row.member_id();
+            if before.directories.get(&id) == now.directories.get(&id)
+                && before.member(id).is_some_and(|it| it.applied > row.applied)
+            {
+                return Err(format!("{} has forgotten how far {id} has been", name(at)));
+            }
+        }
+        Ok(())
+    }
+
     /// Only a voter deletes its last state, and only if two others have it.
     pub(super) fn check_deletion(&self, at: usize, keys: &Keys) -> Result<(), Violation> {
         let own = self.machines[at].volume.as_ref().expect("it has files");
@@ -205,7 +222,7 @@ impl Site {
             .iter()
             .enumerate()
             .filter(|(at, it)| it.slot == *at)
-            .filter_map(|(_, it)| it.volume.as_ref());
+            .filter_map(|(_, it)| it.volume.as_ref().or(it.absent_volume.as_ref()));
         members.filter(|it| it.is_sound()).flat_map(|it| it.keys.clone()).collect()
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use replication::known_peers::KnownPeers;
 use replication::repair::Wait;
+use replication::roster::ClusterReport;
 use replication::wal::CheckedLog;
 use start_plan::{
     Files, Flags, Found, Founder, InitialState, Listed, Log, Reason, Remedy, Replayed, Round,
@@ -14,13 +15,15 @@ use state::command::Range;
 use state::mvcc::range::range;
 use state::recovery::Recovery;
 use state::repair::{Cause, DirectoryId};
-use state::{ClusterId, FormatLevel, MemberId};
+use state::{ClusterId, EntryId, FormatLevel, LogIndex, MemberId};
 
 use super::ledger::{Accepted, Keys, SideId};
 use crate::cluster::clients::read_key;
 use crate::cluster::member::{Member, Running};
 use crate::cluster::settings::CLUSTER;
 use crate::disk::Disk;
+
+pub(super) const READ_ONLY: &str = "the file system is read-only";
 
 pub(super) struct Machine {
     /// It gives the name and the peer URL. A clone has the slot of its original, and nobody reaches it.
@@ -31,6 +34,9 @@ pub(super) struct Machine {
     pub(super) is_forced: bool,
     pub(super) rejoins: bool,
     pub(super) volume: Option<Volume>,
+    /// It is not mounted, and the process finds only the mount point.
+    pub(super) absent_volume: Option<Volume>,
+    pub(super) is_read_only: bool,
     pub(super) objections: BTreeSet<String>,
     pub(super) room: Room,
     /// Its log says so. That may have been during a recovery, while it had a leader.
@@ -57,7 +63,13 @@ pub(super) struct Volume {
     pub(super) was_forced: bool,
     /// Its state fails a checksum.
     pub(super) is_rotten: bool,
-    /// What its state has, and what the damaged one has that was set aside.
+    /// Its state loads and applies, and only the running member finds the damage.
+    pub(super) has_damaged_value: bool,
+    /// What it would have reported in the evening, with a sound state.
+    pub(super) last_report: Option<ClusterReport>,
+    /// The saved state with which it has last recorded the progress of the members.
+    pub(super) recorded_index: LogIndex,
+    /// What its state has, and what the damaged one has that is out of use.
     pub(super) keys: Keys,
     pub(super) old_keys: Option<Keys>,
     pub(super) side: SideId,
@@ -107,6 +119,8 @@ impl Machine {
             is_forced: false,
             rejoins: false,
             volume: None,
+            absent_volume: None,
+            is_read_only: false,
             objections,
             room,
             has_asked_for_room: false,
@@ -139,6 +153,7 @@ impl Machine {
     pub(super) fn inspect(&self) -> Found {
         Found {
             has_etcd_data: false,
+            lack_of_room: self.is_read_only.then(|| READ_ONLY.to_owned()),
             files: self.volume.as_ref().map(Volume::inspect),
             objections: self.objections.clone(),
         }
@@ -156,7 +171,14 @@ impl Machine {
     /// Moves the data directory away.
     pub(super) fn wipe(&mut self) {
         (self.volume, self.objections) = Default::default();
+        self.absent_volume = None;
+        self.is_read_only = false;
         self.restart();
+    }
+
+    /// Whether a mount would give it more than it has.
+    pub(super) fn lacks_mount(&self) -> bool {
+        self.is_read_only || self.volume.as_ref().is_some_and(|it| it.unmounted.is_some())
     }
 
     /// Its files, while its member runs.
@@ -202,6 +224,9 @@ impl Volume {
             unmounted: None,
             was_forced: false,
             is_rotten: false,
+            has_damaged_value: false,
+            last_report: None,
+            recorded_index: LogIndex(0),
             keys: Keys::new(),
             old_keys: None,
             side: SideId::default(),
@@ -222,7 +247,7 @@ impl Volume {
         Files { log, directory: *directory, is_moving: self.moving.is_some(), ..self.files.clone() }
     }
 
-    /// Keeps the members beside the log, as a server does after each change.
+    /// Keeps the members beside the log, as a server does after each change and each saved state.
     pub(super) fn record_peers(&mut self) {
         let Some(running) =
             self.member.running.as_ref().filter(|it| !it.applier.state().is_unloaded())
@@ -232,7 +257,11 @@ impl Volume {
         let level = running.applier.state().tables().format_level;
         self.files.level = self.files.level.max(level);
         let new: KnownPeers = running.known_peers();
-        if level >= FormatLevel::REPAIR && self.files.peers.is_replaced_by(&new) {
+        let saved = self.member.saved_index();
+        let has_saved = std::mem::replace(&mut self.recorded_index, saved) != saved;
+        let is_due = self.files.peers.is_replaced_by(&new)
+            || has_saved && self.files.peers.lacks_progress_of(&new);
+        if level >= FormatLevel::REPAIR && is_due {
             self.files.peers = new;
         }
     }
@@ -242,20 +271,20 @@ impl Volume {
         !self.is_rotten
             && !self.files.is_giving_up_state
             && self.files.log != Log::Other
-            && !matches!(self.files.log, Log::Damaged(_) if self.unmounted.is_none())
+            && !matches!(self.files.log, Log::Damaged(_) | Log::Unmounted(_) if self.unmounted.is_none())
             && !self.keys.is_empty()
     }
 }
 
 impl Running {
     /// What its startup has found.
-    pub(super) fn replayed(&self) -> Replayed {
+    pub(super) fn replayed(&self, forced_at: Option<EntryId>) -> Replayed {
         let state = self.applier.state();
         Replayed {
             members: state.tables().members.iter().cloned().collect(),
             terms: state.tables().terms.clone(),
             applied: state.applied(),
-            last: self.consensus.last_entry(),
+            last: forced_at.unwrap_or(self.consensus.last_entry()),
             term: self.consensus.status().term,
         }
     }
@@ -275,7 +304,7 @@ impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", name(self.slot))?;
         if let Some(Volume { member, keys, side, .. }) = &self.volume {
-            write!(f, " ({}, {} keys, {side:?})", member.id, keys.len())?;
+            write!(f, " ({} of {}, {} keys, {side:?})", member.id, member.cluster, keys.len())?;
         }
         match (&self.process, self.running(), self.waiting()) {
             (_, Some(it), _) => write!(f, " {}; {:?}", it.consensus.repair_status(), it.status),

@@ -11,7 +11,7 @@ use state::command::{Operation, Principal, RaiseLevel};
 use state::members::{Member as MemberRow, MemberChange};
 use state::recovery::Recovery;
 use state::repair::{AllowRepair, Cause};
-use state::{FormatLevel, KeyspaceId, MemberId};
+use state::{ClusterId, FormatLevel, KeyspaceId, MemberId};
 
 use super::machine::{Machine, Process, Room, url};
 use super::site::Site;
@@ -44,11 +44,8 @@ impl Site {
         tracing::debug!(at_ms = self.now_ms, machine = at + 1, ?act);
         match act {
             Act::Recover => self.has_given_up_writes |= self.recover()?.is_ok(),
-            Act::ForceNewCluster
-                if self.machines[at].volume.is_some()
-                    && !matches!(self.machines[at].process, Process::Off) =>
-            {
-                (self.machines[at].is_forced, self.has_given_up_writes) = (true, true);
+            Act::ForceNewCluster if !matches!(self.machines[at].process, Process::Off) => {
+                self.machines[at].is_forced = true;
                 self.machines[at].restart();
             }
             Act::ForceNewCluster => {}
@@ -73,7 +70,9 @@ impl Site {
         }
         let runs = |row: &MemberRow| {
             let other = self.listener_of(row.member_id()).and_then(|at| self.machines[at].active());
-            other.is_some_and(|it| it.member.id == row.member_id())
+            other.is_some_and(|it| {
+                it.member.id == row.member_id() && Some(it.member.cluster) == self.cluster_at(at)
+            })
         };
         let all_run = tables.members.iter().all(runs);
         let learner =
@@ -126,6 +125,7 @@ impl Site {
             for (remedy, at) in &advice {
                 has_acted |= self.apply_harmless(*remedy, *at)?;
             }
+            has_acted = has_acted || self.has_two_clusters() && self.choose_history()?;
             for (remedy, at) in advice.iter().rev() {
                 has_acted = has_acted || self.apply_costly(*remedy, *at)?;
             }
@@ -138,7 +138,9 @@ impl Site {
 
     fn apply_harmless(&mut self, remedy: Remedy, at: usize) -> Result<bool, Violation> {
         match (remedy, self.leader()?) {
-            (Remedy::Mount, _) => self.mount(at),
+            (Remedy::Mount | Remedy::MakeWritable, _) if self.machines[at].lacks_mount() => {
+                self.mount(at)
+            }
             (Remedy::AddSpace, _) if self.machines[at].room != Room::Plenty => {
                 self.machines[at].room = Room::Plenty
             }
@@ -153,9 +155,7 @@ impl Site {
                 })?;
             }
             // "The log is lost", and the operator finds out why.
-            _ if self.machines[at].waiting().is_some()
-                && self.machines[at].volume.as_ref().is_some_and(|it| it.unmounted.is_some()) =>
-            {
+            _ if self.machines[at].waiting().is_some() && self.machines[at].lacks_mount() => {
                 self.mount(at)
             }
             _ => return Ok(false),
@@ -167,13 +167,19 @@ impl Site {
     fn apply_costly(&mut self, remedy: Remedy, at: usize) -> Result<bool, Violation> {
         let has_acted = match remedy {
             Remedy::StartOthers => self.recover_as_advised()?,
-            Remedy::ChooseHistory => self.choose_history(),
+            Remedy::ChooseHistory => self.choose_history()?,
             Remedy::RestoreOthers if self.rng.bool() => self.restore_all().map(|()| true)?,
             Remedy::RestoreOthers => {
                 self.machines[at].wipe();
                 true
             }
             Remedy::RecoverWithout => self.recover_without(at)?,
+            Remedy::Mount => self.replace_log_disk(at)?,
+            Remedy::Join => {
+                self.machines[at].state = InitialState::Existing;
+                self.machines[at].restart();
+                true
+            }
             Remedy::OpenPlace => self.replace(at, false)?,
             Remedy::Salvage if self.surviving_keys().is_empty() => {
                 self.restore_all().map(|()| true)?
@@ -187,7 +193,7 @@ impl Site {
                 !std::mem::replace(&mut self.machines[at].rejoins, true)
             }
             Remedy::Patience
-            | Remedy::Mount
+            | Remedy::MakeWritable
             | Remedy::AllowRepair
             | Remedy::AddSpace
             | Remedy::StopClone => false,
@@ -196,11 +202,41 @@ impl Site {
         Ok(has_acted)
     }
 
+    /// The directory goes only if there is a leader. A restore stands in for the salvage.
+    fn replace_log_disk(&mut self, at: usize) -> Result<bool, Violation> {
+        if self.machines[at].lacks_mount() {
+            self.mount(at);
+        } else if self.leader()?.is_some() {
+            self.machines[at].wipe();
+        } else {
+            return self.recover_without(at);
+        }
+        Ok(true)
+    }
+
+    /// Members log `cluster ID mismatch` if another cluster runs at the URL of a peer.
+    fn has_two_clusters(&self) -> bool {
+        let volumes = self.machines.iter().filter_map(|it| it.volume.as_ref());
+        volumes.map(|it| it.member.cluster).collect::<BTreeSet<_>>().len() > 1
+    }
+
+    /// The machine that has the most of the first writes.
+    fn best_machine(&self) -> Option<usize> {
+        let rank = |at: &usize| {
+            let volume = self.machines[*at].volume.as_ref().filter(|it| it.is_sound())?;
+            Some((
+                volume.keys.iter().take_while(|key| **key <= self.keys_before_night).count(),
+                volume.keys.len(),
+            ))
+        };
+        (0..self.machines.len()).filter(|at| rank(at).is_some()).max_by_key(rank)
+    }
+
     /// After `--force-new-cluster`, both clusters may have a quorum.
     fn choose_between_leaders(&mut self) -> Result<bool, Violation> {
         let serving = self.serving()?;
         let has_chosen = serving.iter().filter(|at| self.machines[**at].leads()).count() > 1
-            && self.choose_history();
+            && self.choose_history()?;
         // With `new`, the emptied ones would form their own cluster again.
         for machine in self.machines.iter_mut().filter(|it| has_chosen && it.volume.is_none()) {
             if machine.state == InitialState::New {
@@ -211,22 +247,14 @@ impl Site {
     }
 
     /// Keeps the history that has the most of the first writes, and empties the members that say that they have another one.
-    fn choose_history(&mut self) -> bool {
-        let rank = |at: &usize| {
-            let volume = self.machines[*at].volume.as_ref().filter(|it| it.is_sound())?;
-            Some((
-                volume.keys.iter().take_while(|key| **key <= self.keys_before_night).count(),
-                volume.keys.len(),
-            ))
-        };
-        let Some(best) = (0..self.machines.len()).filter(|at| rank(at).is_some()).max_by_key(rank)
-        else {
-            return false;
-        };
+    fn choose_history(&mut self) -> Result<bool, Violation> {
+        let Some(best) = self.best_machine() else { return Ok(false) };
         let side = self.volume(best).side;
+        let cluster = self.volume(best).member.cluster;
         let is_other = |machine: &Machine| {
             let has_other_side = machine.volume.as_ref().is_some_and(|it| {
-                it.side != side && it.member.directory.fence != Some(Cause::Empty)
+                it.member.cluster != cluster
+                    || it.side != side && it.member.directory.fence != Some(Cause::Empty)
             });
             // It asks for that itself.
             let is_unproved = machine
@@ -234,11 +262,14 @@ impl Site {
                 .is_none_or(|it| it.consensus.repair_status().wait == Some(Wait::Unproved));
             has_other_side || is_unproved && machine.remedy() == Some(Remedy::ChooseHistory)
         };
-        let others =
-            self.machines.iter_mut().enumerate().filter(|(at, it)| *at != best && is_other(it));
-        if others.map(|(_, it)| it.wipe()).count() == 0 {
-            return false;
+        let others: Vec<_> = (0..self.machines.len())
+            .filter(|at| *at != best && is_other(&self.machines[*at]))
+            .collect();
+        if others.iter().all(|at| matches!(self.machines[*at].process, Process::Off)) {
+            return Ok(false);
         }
+        others.iter().for_each(|at| self.machines[*at].end(Process::Off));
+
         let all: Vec<_> = (0..self.machines.len()).collect();
         // Otherwise the emptied ones would not ask a standby.
         self.machines
@@ -250,7 +281,17 @@ impl Site {
             self.machines[best].is_forced = true;
             self.machines[best].restart();
         }
-        true
+
+        // No directory goes before the chosen history has a leader.
+        let has_leader = |site: &mut Site| Ok(site.leader()?.is_some());
+        for _ in 0..self.machines.len() {
+            if self.settle(has_leader)? {
+                others.iter().for_each(|at| self.machines[*at].wipe());
+                break;
+            }
+            self.recover_as_advised()?;
+        }
+        Ok(true)
     }
 
     fn restore_all(&mut self) -> Result<(), Violation> {
@@ -275,7 +316,7 @@ impl Site {
     }
 
     /// Removes the member in this slot, and adds another one. Returns whether a leader has taken the commands.
-    fn replace(&mut self, at: usize, wipes: bool) -> Result<bool, Violation> {
+    pub(super) fn replace(&mut self, at: usize, wipes: bool) -> Result<bool, Violation> {
         let Some(leader) = self.leader()?.filter(|leader| *leader != at) else { return Ok(false) };
         // The server refuses a removal that would cost the quorum.
         let (serving, position) = (
@@ -374,7 +415,7 @@ impl Site {
         }
         Ok(match self.recover()? {
             Ok(()) => true,
-            Err(NotRecoverable::OtherHistory(..)) => self.choose_history(),
+            Err(NotRecoverable::OtherHistory(..)) => self.choose_history()?,
             Err(NotRecoverable::NoData) if self.surviving_keys().is_empty() => {
                 self.restore_all().map(|()| true)?
             }
@@ -382,8 +423,7 @@ impl Site {
                 self.recover_without(self.listener_of(id).expect("it has responded"))?
             }
             Err(NotRecoverable::Unmounted(id)) => {
-                self.mount(self.listener_of(id).expect("it has responded"));
-                true
+                self.replace_log_disk(self.listener_of(id).expect("it has responded"))?
             }
             Err(NotRecoverable::LeaderReachable(_)) => self.replace_stray()?,
             Err(_) => false,
@@ -393,7 +433,11 @@ impl Site {
     /// Runs `metastorectl recover`. An attempt that fails is no error here.
     pub(super) fn recover(&mut self) -> Result<Result<(), NotRecoverable>, Violation> {
         let all = || (0..self.machines.len()).filter(|at| self.machines[*at].slot == *at);
-        let mut positions: Vec<_> = all().filter_map(|at| self.position(at)).collect();
+        // The survey reaches only the cluster of the member that the operator calls.
+        let called =
+            self.best_machine().into_iter().chain(all()).find_map(|at| self.cluster_at(at));
+        let surveyed = all().filter(|at| self.cluster_at(*at) == called);
+        let mut positions: Vec<_> = surveyed.filter_map(|at| self.position(at)).collect();
         let contacts: Vec<_> = positions.iter().map(|it| it.contact(true)).collect();
         for position in positions
             .iter_mut()
@@ -415,7 +459,8 @@ impl Site {
         loop {
             let mut responses = Vec::new();
             for (id, step) in procedure.requests() {
-                let Some(at) = self.listener_of(id).filter(|at| *at < self.machines.len()) else {
+                let Some(at) = self.listener_of(id).filter(|at| self.cluster_at(*at) == called)
+                else {
                     continue;
                 };
                 step.into_iter().try_for_each(|step| self.take_step(at, step, &recovery))?;
@@ -442,6 +487,13 @@ impl Site {
                 Arc::new(Recovery { kept_revisions, ..recovery.clone() }),
             ),
         )
+    }
+
+    fn cluster_at(&self, at: usize) -> Option<ClusterId> {
+        match self.machines[at].waiting() {
+            Some((_, waiting)) => waiting.member.map(|(cluster, _)| cluster),
+            None => Some(self.machines[at].active()?.member.cluster),
+        }
     }
 
     fn position(&self, at: usize) -> Option<Position> {

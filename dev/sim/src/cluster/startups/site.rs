@@ -15,6 +15,7 @@ use replication::repair::Wait;
 use replication::roster::Envelope;
 use start_plan::{InitialState, Reason};
 use state::command::{Command, Operation, Put};
+use state::repair::Cause;
 use state::{EntryId, LogIndex, MemberId, RequestId};
 
 use super::Report;
@@ -43,6 +44,8 @@ pub(super) struct Site {
     pub(super) backup: Option<Backup>,
     pub(super) has_kills: bool,
     pub(super) has_clients: bool,
+    /// A snapshot neither arrives nor fails.
+    pub(super) are_transfers_endless: bool,
     /// No member saves its state, so none releases its log.
     pub(super) keeps_logs: bool,
     /// The operator raises the format level of every cluster.
@@ -77,6 +80,7 @@ impl Site {
             backup: None,
             has_kills: false,
             has_clients: false,
+            are_transfers_endless: false,
             keeps_logs: false,
             finalizes: false,
             has_given_up_writes: false,
@@ -167,9 +171,15 @@ impl Site {
         let volume = self.machines[at].volume.as_mut().expect("it runs");
         if !self.keeps_logs {
             volume.member.save(4, &mut self.rng);
+            if volume.member.saved_index() != volume.recorded_index {
+                volume.record_peers();
+            }
         }
         let running = volume.member.running.as_mut().expect("it runs");
         running.roster.note_acknowledged(running.consensus.acknowledged());
+        if volume.has_damaged_value {
+            running.consensus_inbox.push_back(ConsensusInput::ReplaceState(Cause::DataDamaged));
+        }
         self.make_room(at)?;
         if (self.now_ms / HEARTBEAT_MS + at as u64).is_multiple_of(REPORT_TICKS) {
             (0..self.machines.len())
@@ -189,12 +199,10 @@ impl Site {
         );
         self.machines[at].has_asked_for_room |= status.wait == Some(Wait::Room);
         let volume = self.volume(at);
-        if status.cause.is_none() {
-            volume.old_keys = None;
-        }
         let is_urgent =
             room != Room::Plenty && matches!(status.wait, Some(Wait::CatchUp | Wait::Room));
         if let Some(keys) = volume.old_keys.take_if(|_| is_urgent && status.has_source) {
+            volume.is_rotten = false;
             self.check_deletion(at, &keys)?;
         }
         if status.gives_up_state && room == Room::OneState {
@@ -264,6 +272,9 @@ impl Site {
                 .listener_of(to)
                 .filter(admits)
                 .filter(|_| self.listener_of(from) == Some(sender));
+            if snapshot.is_some() && self.are_transfers_endless {
+                continue;
+            }
             if let Some(entry) = snapshot {
                 receiver =
                     receiver.map(|at| self.transfer(sender, at, entry)).transpose()?.flatten();
@@ -314,7 +325,8 @@ impl Site {
         };
         let (_span, mut is_retired) =
             (tracing::debug_span!("turn", at_ms = self.now_ms, machine = at + 1).entered(), false);
-        let member = &mut self.machines[at].volume.as_mut().expect("it runs").member;
+        let Volume { member, is_rotten, has_damaged_value, old_keys, .. } =
+            self.machines[at].volume.as_mut().expect("it runs");
         let ran =
             member.run_without_delays(self.now_ms, input, &mut self.rng, |output| match output {
                 ConsensusOutput::Send { to, message, .. } => {
@@ -326,10 +338,16 @@ impl Site {
                 ConsensusOutput::ReadAt { round, index } if *round == self.read.0 => {
                     self.read.1 = Some(*index)
                 }
+                ConsensusOutput::Install { .. } => *has_damaged_value = false,
                 ConsensusOutput::Retired => is_retired = true,
                 ConsensusOutput::RepairStatus(status) => tracing::debug!(?status),
                 _ => {}
             });
+        if member.lost.is_none() {
+            *is_rotten = false;
+            *old_keys = None;
+        }
+
         let running = member.running.as_ref().expect("it runs");
         let (left_over, state) = (running.consensus.left_over(), running.applier.state());
         let (is_elected, has_applied) =

@@ -17,7 +17,7 @@ use state::repair::{Cause, DirectoryId};
 use state::{ClusterId, MemberId};
 
 use super::ledger::Accepted;
-use super::machine::{Process, Room, Startup, Volume, founder_id, name, url};
+use super::machine::{Process, READ_ONLY, Room, Startup, Volume, founder_id, name, url};
 use super::scripts::describe_step;
 use super::site::Site;
 use crate::checks::Violation;
@@ -74,7 +74,14 @@ impl Site {
     }
 
     fn carry_out(&mut self, at: usize, step: Step) -> Result<(), Violation> {
+        let is_read_only = self.machines[at].is_read_only;
         match step {
+            Step::Enter(Entry { admission: Some(_), .. }) if is_read_only => {
+                return Err(format!("{} is admitted, and cannot create a log", name(at)));
+            }
+            Step::Bootstrap | Step::Enter(_) | Step::MarkSuperseded(_) if is_read_only => {
+                self.stop(at, Reason::Unwritable(READ_ONLY.to_owned()));
+            }
             Step::Ask(ask) => return self.ask(at, &ask),
             Step::Wait(waiting) => {
                 let startup = self.startup(at);
@@ -82,7 +89,9 @@ impl Site {
                     startup.found.objections = objections(&startup.found, &startup.flags, round);
                 }
                 let ask = startup.waiting.insert(waiting).ask.clone();
-                self.machines[at].objections = self.startup(at).found.objections.clone();
+                if !is_read_only {
+                    self.machines[at].objections = self.startup(at).found.objections.clone();
+                }
                 return self.ask(at, &ask);
             }
             Step::Load { replay, may_repair } => return self.load(at, replay, may_repair),
@@ -101,15 +110,6 @@ impl Site {
                 (member.directory, files.outdated) = (Directory::fenced(Cause::Outdated), None);
             }
             Step::GiveUpState => self.give_up_state(at),
-            Step::SetStateAside => {
-                let volume = self.volume(at);
-                volume.member.drop_state();
-                (volume.old_keys, volume.is_rotten) =
-                    (Some(std::mem::take(&mut volume.keys)), false);
-                let files = self.found(at);
-                (files.remedied, files.loading) = (Some(Fault::StateDamaged), Loading::NotTried);
-                return Ok(());
-            }
             Step::TakeOver | Step::Discover | Step::Convert | Step::Restart => {
                 return Err(format!("nothing here leads to {step:?}"));
             }
@@ -223,15 +223,18 @@ impl Site {
             (self.found(at).clone(), self.machines[at].is_forced);
         let (mut config, machine) = (self.config(cluster, id), &mut self.machines[at]);
         machine.objections.clear();
-        let Volume { member, files, was_forced, is_rotten, old_keys, .. } =
+        let Volume { member, files, was_forced, is_rotten, keys, old_keys, .. } =
             machine.volume.as_mut().expect("it has files");
         (config.was_forced, config.recorded_term, member.is_alone) =
             (is_forced || *was_forced, files.peers.term, is_forced);
         files.is_giving_up_state = false;
+        if is_state_lost && *is_rotten {
+            member.drop_state();
+            old_keys.get_or_insert(std::mem::take(keys));
+        }
         if member.lost.as_ref().is_none_or(|(_, cause)| *cause != Cause::NoRoom) {
-            let lacks_snapshot =
-                may_repair && old_keys.is_some() && member.continues_after_snapshot();
-            member.lost = (is_state_lost || lacks_snapshot)
+            let lacks_snapshot = may_repair && member.continues_after_snapshot();
+            member.lost = (is_state_lost && !member.has_whole_log() || lacks_snapshot)
                 .then(|| (files.peers.clone(), Cause::DataDamaged));
         }
         member.defers_replay = replay == Replay::Deferred;
@@ -240,7 +243,7 @@ impl Site {
             && member.lost.is_none()
             && !is_forced
             && self.rng.bool();
-        let started = match is_rotten
+        let started = match (*is_rotten && !is_state_lost)
             .then_some(Fault::StateDamaged)
             .or(fills_disk.then_some(Fault::DiskFull))
         {
@@ -250,7 +253,7 @@ impl Site {
         let loading = match started.map(|it| (it, member.running.as_ref().expect("it has started")))
         {
             Ok(_) if !member.has_state() => Loading::Done(Replayed::default()),
-            Ok((_, running)) => Loading::Done(running.replayed()),
+            Ok((started, running)) => Loading::Done(running.replayed(started.forced_at)),
             Err(Refusal { text, fault: Some(fault) }) => Loading::Failed(fault, text.into()),
             Err(Refusal { text, fault: None }) => {
                 self.stop(at, Reason::Damage(text));
@@ -268,10 +271,16 @@ impl Site {
         let machine = &mut self.machines[at];
         (machine.process, machine.rejoins) = (Process::Running, false);
         if std::mem::take(&mut machine.is_forced) {
+            self.has_given_up_writes = true;
             let volume = self.volume(at);
+            if volume.keys.is_empty() && volume.excuse == Some(Accepted::MajorityBootstraps) {
+                return Err(format!("{} has never had data, and removes the others", name(at)));
+            }
             (volume.was_forced, volume.excuse) = (true, Some(Accepted::Forced));
             (volume.files.outdated, volume.files.is_superseded) = (None, false);
         }
+        self.check_progress(at)?;
+
         let volume = self.volume(at);
         volume.record_peers();
         volume.keys.extend(volume.member.running.iter().flat_map(|it| it.keys()));
@@ -298,7 +307,7 @@ impl Site {
         let (cluster, flags) =
             (volume.member.cluster, machine.flags(self.founders, DirectoryId::MISSING));
         let round = self.round(at, &Ask::new(Purpose::Bootstrap, flags.others.keys()))?;
-        if let Some(place) = round.repairable_place(Some(cluster)) {
+        if let Some(place) = round.place_of_founder(cluster, self.volume(at).member.id) {
             self.start_over(at, KnownPeers::new(&place.report.members), DirectoryId::MISSING);
         }
         Ok(())
@@ -314,8 +323,10 @@ impl Site {
         let round = self.round(at, ask)?;
         let has_data = |other: usize| {
             let machine = &self.machines[other];
-            let has_run =
-                |it: &Volume| !it.keys.is_empty() && it.excuse.is_none() || it.old_keys.is_some();
+            let has_run = |it: &Volume| {
+                !it.keys.is_empty() && it.excuse.is_none_or(|it| it == Accepted::Restored)
+                    || it.old_keys.is_some()
+            };
             (machine.running().is_some() || machine.waiting().is_some())
                 && machine.volume.as_ref().is_some_and(has_run)
         };
