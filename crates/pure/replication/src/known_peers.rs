@@ -64,7 +64,7 @@ impl KnownPeers {
 
     /// Whether the record of a state must replace this one before the log releases its entries.
     pub fn lacks_progress_of(&self, new: &KnownPeers) -> bool {
-        self.gives_way_to(new) && self.members != new.members
+        self.gives_way_to(new) && self != new
     }
 
     fn gives_way_to(&self, new: &KnownPeers) -> bool {

@@ -132,8 +132,7 @@ fn lost_state(
     let known = data_dir.known_peers();
     let mut peers = known.clone();
     let mark = consensus::lost_state(settings, log, &mut peers)?;
-    let has_changed = known.is_replaced_by(&peers) || known.lacks_progress_of(&peers);
-    if data_dir.marks().has_given_up_state() && has_changed {
+    if data_dir.marks().has_given_up_state() && known.lacks_progress_of(&peers) {
         // The log is about to release those changes.
         data_dir.save_peers(&peers)?;
     }

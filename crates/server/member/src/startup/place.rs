@@ -140,10 +140,15 @@ impl Startup {
         (self.data_dir, self.log) = (None, None);
     }
 
-    /// Only a process that would ask for its admission needs room.
-    fn check_room(&mut self) {
+    /// Room matters only to a process that would ask for its admission, or advise its replacement.
+    pub(super) fn check_room(&mut self) {
         self.found.lack_of_room = None;
-        if matches!(self.decide(), Step::Wait(waiting) if waiting.ask.application.is_some()) {
+        let matters = match self.decide() {
+            Step::Wait(waiting) => waiting.ask.application.is_some(),
+            Step::Stop(Reason::AlreadyBootstrapped(_) | Reason::ClusterExists) => true,
+            _ => false,
+        };
+        if matters {
             self.found.lack_of_room = disk_room::lack_of_room(&self.config, self.data_dir());
         }
     }

@@ -143,6 +143,7 @@ impl Startup {
                 }
                 Step::Ask(ask) => {
                     self.ask(&ask, &Dialer::new(&self.config)?, false).await;
+                    self.check_room();
                     return Ok(());
                 }
                 Step::Bootstrap => return self.bootstrap(),
