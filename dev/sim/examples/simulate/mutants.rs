@@ -15,7 +15,7 @@ use crate::mutant_seeds::MutantSeeds;
 pub(crate) const SEEDS_MAX: u64 = 10_000;
 
 /// The seeds of these are those of the search of startups.
-const OF_STARTUPS: [Mutant; 10] = [
+const OF_STARTUPS: [Mutant; 9] = [
     Mutant::LostLogSetAsideAtOnce,
     Mutant::RecoveryMixesHistories,
     Mutant::DatalessVoterForgetsMembers,
@@ -23,7 +23,6 @@ const OF_STARTUPS: [Mutant; 10] = [
     Mutant::AnyLeaderIsSource,
     Mutant::AnySenderConsents,
     Mutant::DatalessVoterForgetsProgress,
-    Mutant::ForcedWithoutData,
     Mutant::KeysOfOtherClusterIgnored,
     Mutant::AppliesWithoutRoom,
 ];
@@ -105,7 +104,7 @@ fn count_in_parallel(
 /// Returns the first line of what goes wrong in this seed with the mutant, or why the seed does not catch it.
 fn catch(mutant: Mutant, seed: u64) -> Result<String, String> {
     let is_of_startup = OF_STARTUPS.contains(&mutant);
-    let is_of_cases = mutant == Mutant::RepairStopsQuorum;
+    let is_of_cases = matches!(mutant, Mutant::RepairStopsQuorum | Mutant::ForcedWithoutData);
     let failure = |mutant| {
         switch_to(mutant);
         let what = if is_of_startup {

@@ -407,9 +407,7 @@ impl Member {
         let mark = consensus::lost_state(config, log.expect("it was just read"), &mut peers);
         let mark = mark.map_err(|error| self.unfit(&error))?;
 
-        if self.lost.as_ref().is_some_and(|(known, _)| {
-            known.is_replaced_by(&peers) || known.lacks_progress_of(&peers)
-        }) {
+        if self.lost.as_ref().is_some_and(|(known, _)| known.lacks_progress_of(&peers)) {
             self.lost = Some((peers, cause));
         }
         Ok(Some(mark))

@@ -149,13 +149,14 @@ impl Cluster {
     pub(super) fn check_left_over(&self, id: MemberId) -> Result<(), Violation> {
         let Some(removed) = &self.members[&id].running else { return Ok(()) };
         let end = removed.consensus.left_over().committed;
-        // It may have entered the lineage of a recovery that has dropped this entry.
-        let lineage = removed.consensus.last_entry().term.lineage();
+        // A member that retires in its first turn has reported no status.
+        let term = removed.consensus.position().term_at(end.index);
+        let lineage = term.map(|term| term.lineage());
         let mut states =
             self.members.values().filter_map(|it| Some(it.running.as_ref()?.applier.state()));
         let is_denied = states.any(|state| {
             state.applied().0 >= end.index
-                && state.applied_term().lineage() == lineage
+                && Some(state.applied_term().lineage()) == lineage
                 && !end.is_within(&state.tables().terms, state.applied())
         });
         match is_denied && end.term_id != TermId::MISSING.0 {

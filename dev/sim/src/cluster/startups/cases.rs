@@ -17,18 +17,23 @@ type Outcome = Result<(), Violation>;
 /// # Errors
 /// A case has the wrong outcome.
 pub fn run_cases(seed: u64) -> Outcome {
-    play(seed, 3, a_needed_member_does_not_pause)?;
-    play(seed, 3, a_member_without_room_keeps_up)?;
-    play(seed, 3, a_transfer_ends_when_the_member_is_needed)?;
-    play(seed, 3, a_damaged_leader_waits_for_a_successor)?;
-    play(seed, 3, two_damaged_members_are_repaired)?;
-    play(seed, 3, a_needed_member_blocks_no_other_repair)?;
-    play(seed, 3, a_damaged_voter_exposes_an_old_copy)?;
-    play(seed, 3, an_empty_member_cannot_be_forced)?;
-    play(seed, 3, empty_members_wait_beside_a_restored_one)?;
-    play(seed, 3, an_unwritable_mount_point_changes_nothing)?;
-    play(seed, 3, lost_log_disks_do_not_end_in_an_empty_store)?;
-    play(seed, 5, a_new_member_ignores_one_that_was_restored_alone)
+    let outcomes = [
+        play(seed, 3, a_needed_member_does_not_pause),
+        play(seed, 3, a_member_without_room_keeps_up),
+        play(seed, 3, a_transfer_ends_when_the_member_is_needed),
+        play(seed, 3, a_damaged_leader_waits_for_a_successor),
+        play(seed, 3, two_damaged_members_are_repaired),
+        play(seed, 3, a_needed_member_blocks_no_other_repair),
+        play(seed, 3, a_damaged_voter_exposes_an_old_copy),
+        play(seed, 3, an_empty_member_cannot_be_forced),
+        play(seed, 3, empty_members_wait_beside_a_restored_one),
+        play(seed, 3, an_unwritable_mount_point_changes_nothing),
+        play(seed, 3, lost_log_disks_do_not_end_in_an_empty_store),
+        play(seed, 5, a_new_member_ignores_one_that_was_restored_alone),
+    ];
+
+    let failures: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
+    require(failures.is_empty(), &failures.concat())
 }
 
 fn play<Case: Fn(&mut Site, Roles) -> Outcome>(seed: u64, voters: usize, case: Case) -> Outcome {
