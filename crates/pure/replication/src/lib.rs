@@ -5,7 +5,6 @@ pub mod messages;
 
 pub mod applier;
 pub mod applier_timer;
-pub mod compactor;
 pub mod comparison;
 pub mod consensus;
 pub mod disk_space;

@@ -15,6 +15,7 @@ pub mod apply;
 pub mod apply_memory;
 pub mod auth;
 pub mod catalog;
+pub mod compactor;
 pub mod digest;
 pub mod etcd_replay;
 mod following;

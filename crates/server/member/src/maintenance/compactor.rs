@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use config::AutoCompaction;
 use futures_util::future::{BoxFuture, join_all};
-use replication::compactor::{Compactor, Policy};
 use state::command::{Compact, Operation};
+use state::compactor::{Compactor, Policy};
 use state::outcome::Refusal;
 use state::{KeyspaceId, Revision};
 use tokio::sync::watch;

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! ```
-//! use replication::compactor::{Compactor, Policy};
+//! use state::compactor::{Compactor, Policy};
 //! use state::Revision;
 //!
 //! let mut compactor = Compactor::new(Policy::Revisions { keep: 1000 }, 0);
@@ -29,7 +29,7 @@
 
 use std::collections::VecDeque;
 
-use state::Revision;
+use crate::Revision;
 
 /// Longest time between two automatic compactions of a policy by time, in milliseconds; etcd's.
 const COMPACTION_INTERVAL_MS_MAX: u64 = 60 * 60 * 1000;
