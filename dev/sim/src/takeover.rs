@@ -18,12 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use replication::roster::ClusterReport;
-use replication::takeover::{
+use state::members::Member;
+use state::{ClusterId, EntryId, FormatLevel, LogIndex, MemberId, Term};
+use takeover_plan::{
     Comparison, Findings, Rehearsal, Seen, Span, Stage, Status, Step, Verdict, next_step,
     not_yet_swapped,
 };
-use state::members::Member;
-use state::{ClusterId, EntryId, FormatLevel, LogIndex, MemberId, Term};
 
 use etcd::{Entry, Etcd};
 

@@ -22,8 +22,6 @@ pub mod replay;
 pub mod request_ids;
 pub mod roster;
 pub mod snapshots;
-
-pub mod takeover;
 pub mod upgrade;
 pub mod wal;
 

@@ -1,4 +1,4 @@
-//! Takes over the data directory of an etcd when a member starts with it. [`replication::takeover`] decides the steps.
+//! Takes over the data directory of an etcd when a member starts with it. [`takeover_plan`] decides the steps.
 //!
 //! ```text
 //! lock ─▶ read everything ─▶ check, convert, compare ─▶ agree with the others ─▶ confirm or join ─▶ exchange the files
@@ -26,10 +26,9 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::{Config, Engine};
 use member::capacity::{Capacity, DataSize};
 use member::cluster::ask::Asker;
-use member::peer::dial::Dialer;
 use member::peer::takeover::Announcement;
 use member::startup::{self, encryption_key};
-use replication::takeover::{Stage, Status, not_yet_swapped};
+use peer_dial::Dialer;
 use start_plan::{Ask, Purpose, Replayed, check_force};
 use state::members::Member;
 use state::{EntryId, Term};
@@ -37,6 +36,7 @@ use storage::data_dir::{DataDir, Stamp};
 use storage::encryption::MasterKeys;
 use storage::etcd::{EtcdDir, is_unused};
 use storage::restore::{NewMember, convert_empty};
+use takeover_plan::{Stage, Status, not_yet_swapped};
 use thread_group::task;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

@@ -16,7 +16,6 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | [`dial`] | connects to a member |
 //! | `urls` | where a member is reached while its listed URLs do not work |
 //! | `outgoing`, `lane_queue`, `lane_log` | the connections on which this member sends, their queues and their failures |
 //! | `incoming`, `peer_inbox` | receives, and charges the messages that wait |
@@ -40,6 +39,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use config::{Config, Url};
 use parking_lot::Mutex;
+use peer_dial::Dialer;
 use replication::messages::{ConsensusInput, EntryId, Fatal, PeerLane};
 use replication::roster::Roster;
 use state::engine::{EngineError, EngineView};
@@ -56,7 +56,6 @@ use tokio_util::sync::CancellationToken;
 
 mod callers;
 mod compression;
-pub mod dial;
 pub mod etcd;
 mod frames;
 mod hashes;
@@ -78,7 +77,6 @@ mod urls;
 use crate::catch_up_meter::CatchUpMeter;
 use crate::requests::inbox::CoreSender;
 use crate::requests::messages::CoreInput;
-use dial::Dialer;
 pub use hashes::{HashError, digest_up_to};
 use outgoing::Link;
 use peer_inbox::PeerInbox;

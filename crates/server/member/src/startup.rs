@@ -5,7 +5,7 @@
 //! | [`steps`] | [`Startup`]: what the process knows so far, and the steps |
 //! | `inspection`, [`log`], `saved_state` | reads the flags and the files, also for the offline commands |
 //! | [`place`] | waits, and responds to the others meanwhile |
-//! | [`bootstrap`] | finds the members in DNS or a discovery service |
+//! | `bootstrap` | founds a cluster |
 //! | `directory` | creates the directory and the log of a member |
 //! | `engine_choice`, `conversion` | the engine of a new directory, and the change to another one |
 //! | [`open`], `load` | loads the data, and starts the core thread |
@@ -16,7 +16,7 @@
 //! | `rejoin` | moves the files of an earlier epoch away |
 //! | [`rebuild`] | `--rebuild`: replaces the data by that of the leader |
 
-pub mod bootstrap;
+mod bootstrap;
 mod conversion;
 mod directory;
 mod disk_room;

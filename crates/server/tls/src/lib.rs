@@ -5,7 +5,7 @@
 //! --auto-tls ─▶ fixtures/ ─┘     ▲
 //!                               reload: reads the files again when they change
 //!                                ▼
-//! --peer-… ─────────────────▶ ClientTls ─▶ peer/dial
+//! --peer-… ─────────────────▶ ClientTls ─▶ peer-dial
 //! ```
 //!
 //! A certificate of the other side is verified in two steps: during the handshake its signatures and dates, and after it

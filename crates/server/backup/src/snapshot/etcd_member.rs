@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use config::Config;
-use replication::takeover::{Stage, Status};
 use state::LogIndex;
 use state::checkpoint::CheckpointHeader;
 use storage::etcd::{EtcdDatabase, EtcdDir, EtcdLog, EtcdMembers, LogError};
 use storage::restore::{Backup, Digest, Progress};
+use takeover_plan::{Stage, Status};
 
 use super::opened::Opened;
 use super::replay::{replay, with_logged_version};

@@ -1,4 +1,4 @@
-//! Runs the rehearsal, and carries out the steps of [`replication::takeover`], until this member converts or joins.
+//! Runs the rehearsal, and carries out the steps of [`takeover_plan`], until this member converts or joins.
 //!
 //! ```text
 //! the statuses of the others ─┐
@@ -17,13 +17,11 @@ use anyhow::{Context as _, Result, bail};
 use config::Url;
 use futures_util::future::{FutureExt as _, LocalBoxFuture, select_ok};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use member::peer::dial::Dialer;
 use member::peer::takeover::{Announcement, Neighbor, observe, probe};
-use replication::takeover::{
-    Comparison, Findings, Span, Stage, Status, Step, Verdict, Wait, next_step,
-};
+use peer_dial::Dialer;
 use state::MemberId;
 use storage::etcd::EtcdHashes;
+use takeover_plan::{Comparison, Findings, Span, Stage, Status, Step, Verdict, Wait, next_step};
 use thread_group::task;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout_at};

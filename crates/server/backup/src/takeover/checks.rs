@@ -8,14 +8,14 @@ use anyhow::Result;
 use config::{Config, Engine, Url};
 use conventions::size;
 use member::capacity::{DataSize, LIMIT_BYTES_MIN, MemoryNeed};
-use member::peer::dial::Dialer;
 use member::peer::etcd::{self, HashResponse};
+use peer_dial::Dialer;
 use replication::comparison::HistoryHash;
-use replication::takeover::Stage;
 use state::outcome::{AlarmMember, AlarmType};
 use state::schema::Table;
 use state::{ClusterId, alarms};
 use storage::etcd::{EtcdDir, EtcdDirError, EtcdHashes};
+use takeover_plan::Stage;
 use tokio::time::{sleep, timeout};
 
 use super::distribution;

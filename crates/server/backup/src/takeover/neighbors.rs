@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use config::{Config, Url};
 use member::peer::takeover::Neighbor;
-use replication::takeover::{Seen, Status};
 use state::MemberId;
 use state::members::Member;
+use takeover_plan::{Seen, Status};
 use tokio::time::Instant;
 
 /// For so long, a member that does not respond may be between etcd and MetaStore.

@@ -3,10 +3,10 @@
 use anyhow::Result;
 use conventions::sha256;
 use prost::Message as _;
-use replication::takeover::UserHashes;
 use state::auth::UserRow;
 use state::engine::EngineView;
 use state::schema::{Table, meta};
+use takeover_plan::UserHashes;
 
 /// A bcrypt hash begins with its version, its cost and its salt.
 const SALT_END: usize = 29;

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
+use peer_dial::Dialer;
 use prost::Message as _;
 use replication::places::{MemberResponse, Question, Response};
 use replication::recovery::Position;
@@ -22,7 +23,6 @@ use tokio::time::timeout;
 
 use super::{listing, names, rejoin_request};
 use crate::capacity::DataSize;
-use crate::peer::dial::Dialer;
 use crate::peer::headers::{APPLICATION, CLUSTER, ENTRY, POSITION, QUORUM, REMOVAL, RUN};
 use crate::peer::requests::send_once;
 use crate::peer::sender::{from_header, own_run, sender_of, to_header};

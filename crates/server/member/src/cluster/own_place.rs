@@ -4,6 +4,7 @@
 use anyhow::{Result, ensure};
 use config::Config;
 use futures_util::future::{BoxFuture, join_all};
+use peer_dial::Dialer;
 use replication::messages::Fatal;
 use replication::places::{Question, find_loss, is_survivor, is_wanted_elsewhere, proves_removal};
 use replication::wal::LogEnd;
@@ -17,7 +18,6 @@ use super::progress::progress_of;
 use super::quorum;
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
 
 use crate::requests::messages::CoreInput;
 

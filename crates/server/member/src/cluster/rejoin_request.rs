@@ -16,11 +16,11 @@ use config::Url;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use peer_dial::Dialer;
 use state::members::{Member, MemberChange};
 use tls::MemberCertificate;
 
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
 use crate::peer::headers::PEER_URLS;
 use crate::peer::incoming::Refusal;
 use crate::peer::reports::MEMBER_LIST_BYTES_MAX;

@@ -12,12 +12,12 @@ use config::Url;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
+use peer_dial::Dialer;
 use replication::comparison::HistoryHash;
 use serde::Deserialize;
 use state::ClusterId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::dial::Dialer;
 use super::headers::CLUSTER;
 use super::reports::{MEMBERS_PATH, read_report};
 use super::requests::{get_once, send_body_once};

@@ -21,6 +21,7 @@ use http_body_util::Either;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
+use peer_dial::Dialer;
 use replication::messages::{ConsensusInput, PeerLane};
 use state::MemberId;
 use telemetry::metrics::METRICS;
@@ -30,7 +31,6 @@ use thread_group::task;
 use tokio::io::BufWriter;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::dial::Dialer;
 use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, RUN, TO};
 use super::lane_log::LaneLog;
 use super::lane_queue::{self, LaneBody, LaneQueue};

@@ -11,8 +11,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use http::{HeaderMap, StatusCode};
-use replication::takeover::expects;
 use state::MemberId;
+use takeover_plan::expects;
 
 use super::headers::CLUSTER;
 use super::{Peers, reports};

@@ -14,13 +14,13 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use peer_dial::Dialer;
 use state::MemberId;
 use thread_group::task;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
 use super::Peers;
-use super::dial::Dialer;
 use super::outgoing::{PeerBody, connect, request};
 
 /// Asks an address, which may run etcd, before this member runs.

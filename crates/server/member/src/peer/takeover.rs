@@ -1,4 +1,4 @@
-//! What swapped members tell each other until they have taken over etcd's data; see [`replication::takeover`].
+//! What swapped members tell each other until they have taken over etcd's data; see [`takeover_plan`].
 //!
 //! ```text
 //! GET /metastore/peer/v1/takeover   its status. etcd, and a MetaStore that runs, respond with 404
@@ -23,15 +23,15 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
+use peer_dial::Dialer;
 use replication::roster::ClusterReport;
-use replication::takeover::{Rehearsal, Span, Stage, Status, UserHashes, Verdict};
 use serde::{Deserialize, Serialize};
 use state::{ClusterId, EntryId, LogIndex, MemberId, Term};
+use takeover_plan::{Rehearsal, Span, Stage, Status, UserHashes, Verdict};
 use thread_group::task;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::dial::Dialer;
 use super::headers::{CLUSTER, FROM, VERSION};
 use super::outgoing::{PeerBody, connect_with, uri};
 use super::reports::{MEMBER_LIST_BYTES_MAX, MEMBERS_PATH, MemberJson, id, read_report};

@@ -1,67 +1,35 @@
-//! Finds the first members of a cluster in DNS (`bootstrap/dns.rs`), or in the keys of another cluster (`bootstrap/registry.rs`).
+//! Makes this process a founder of a new cluster.
 
-mod dns;
-mod registry;
-
-use config::{BootstrapError, Discovery, InitialCluster, InitialState, Url, UrlError};
-use hickory_resolver::net::NetError;
-use metastore_dial::DnsConfig;
+use anyhow::Result;
+use bytes::Bytes;
+use prost::Message as _;
 use replication::places::Response;
-use start_plan::Round;
-use tls::TlsError;
+use start_plan::{Log, Round};
+use state::members::Member;
+use storage::data_dir::Layout;
 
-pub use registry::DiscoveryError;
-use registry::Registry;
+use super::steps::Startup;
 
-/// Why the members were not found. The texts begin as those of etcd.
-#[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
-    #[error(transparent)]
-    Bootstrap(#[from] BootstrapError),
-    #[error("TLS for other members")]
-    Tls(#[from] TlsError),
-
-    #[error("find the address of --initial-advertise-peer-urls={url}")]
-    Unresolved { url: Url, source: std::io::Error },
-    #[error("error querying DNS SRV records for _etcd-server-ssl and _etcd-server of {domain}")]
-    NoRecords { domain: String, source: NetError },
-    #[error("cannot find local etcd member {0:?} in SRV records")]
-    NotInRecords(String),
-    #[error("failed to join discovery cluster ({0})")]
-    Discovery(DiscoveryError),
-    #[error("discovery: invalid peer URL")]
-    DiscoveredUrl { source: UrlError },
-    #[error("discovery URL should not be set when joining existing initial cluster")]
-    DiscoveryWhenJoining,
-}
-
-/// Finds the members if `--initial-cluster` does not list them.
-///
-/// # Errors
-/// The records or the keys cannot be read, or do not fit the flags.
-pub async fn discover(stated: &InitialCluster) -> Result<InitialCluster, IdentityError> {
-    match &stated.discovery {
-        None => Ok(stated.clone()),
-        Some(Discovery::Dns(dns)) => {
-            dns::discover(dns, stated, &DnsConfig::read(), dns::resolve).await
+impl Startup {
+    /// Carries out [`Step::Bootstrap`](start_plan::Step::Bootstrap).
+    pub(super) fn bootstrap(&mut self) -> Result<()> {
+        if self.flags.waits_for_place() {
+            tracing::info!("no member has data: bootstrapping a new cluster");
         }
-        Some(Discovery::Service(_)) if stated.state == InitialState::Existing => {
-            Err(IdentityError::DiscoveryWhenJoining)
-        }
-        Some(Discovery::Service(service)) => {
-            let id = stated.bootstrap()?.member_id;
-            let initial_members = Registry::new(service)?.join(id, &stated.listing()).await;
-            let initial_members = InitialCluster::parse_initial_cluster(
-                &initial_members.map_err(IdentityError::Discovery)?,
-            );
-            let initial_members =
-                initial_members.map_err(|source| IdentityError::DiscoveredUrl { source })?;
-            Ok(InitialCluster { initial_members, discovery: None, ..stated.clone() })
-        }
+        self.round.iter().for_each(warn_of_other_token);
+        // Its mark would make this member ignore the cluster that it may have lost.
+        self.config.force_new_cluster = false;
+        self.flags.force_new_cluster = false;
+
+        let founder = self.listed.bootstrap()?;
+        self.claim(founder.cluster_id, founder.member_id, Layout::Member)?;
+        self.lift_fence()?;
+        let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
+        self.create_log(&founder.members.iter().map(row).collect::<Vec<_>>(), Log::Sound)
     }
 }
 
-pub(super) fn warn_of_other_token(round: &Round) {
+fn warn_of_other_token(round: &Round) {
     if round.responses.values().any(|it| matches!(it, Response::OtherToken)) {
         tracing::warn!(
             "another member still runs a cluster with another --initial-cluster-token: this member waits until a \

@@ -7,12 +7,9 @@ use bytes::Bytes;
 use config::Config;
 use replication::consensus;
 use replication::known_peers::KnownPeers;
-
-use prost::Message;
 use replication::repair::Directory;
 use replication::wal::LogEnd;
 use start_plan::{Entry, Files, Log};
-use state::members::Member;
 use state::repair::{Cause, DirectoryId};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Layout, Stamp};
@@ -26,23 +23,6 @@ use super::{disk_room, engine_choice, exclusive, inspection, location};
 use crate::applier::engines;
 
 impl Startup {
-    /// Carries out [`Step::Bootstrap`](start_plan::Step::Bootstrap).
-    pub(super) fn bootstrap(&mut self) -> Result<()> {
-        if self.flags.waits_for_place() {
-            tracing::info!("no member has data: bootstrapping a new cluster");
-        }
-        self.round.iter().for_each(super::bootstrap::warn_of_other_token);
-        // Its mark would make this member ignore the cluster that it may have lost.
-        self.config.force_new_cluster = false;
-        self.flags.force_new_cluster = false;
-
-        let founder = self.listed.bootstrap()?;
-        self.claim(founder.cluster_id, founder.member_id, Layout::Member)?;
-        self.lift_fence()?;
-        let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
-        self.create_log(&founder.members.iter().map(row).collect::<Vec<_>>(), Log::Sound)
-    }
-
     /// Carries out [`Step::Enter`](start_plan::Step::Enter). After a crash at any point the directory is fenced or unused, and asks again.
     pub(super) async fn enter(&mut self, entry: Entry) -> Result<()> {
         let Entry { cluster, member, level, admission, members } = entry;
@@ -79,7 +59,7 @@ impl Startup {
     }
 
     /// For a member that has never run, in a directory that another one has left.
-    fn lift_fence(&self) -> Result<()> {
+    pub(super) fn lift_fence(&self) -> Result<()> {
         if self.locked().directory() != Directory::default() {
             self.locked().save_directory(Directory::default())?;
         }
@@ -100,7 +80,12 @@ impl Startup {
     }
 
     /// Creates the directory for this member, or gives it one without data.
-    fn claim(&mut self, cluster: ClusterId, member: MemberId, layout: Layout) -> Result<()> {
+    pub(super) fn claim(
+        &mut self,
+        cluster: ClusterId,
+        member: MemberId,
+        layout: Layout,
+    ) -> Result<()> {
         let master = self.master.as_ref();
         let Some(data_dir) = self.data_dir.as_mut().map(exclusive) else {
             let engine =
@@ -119,7 +104,7 @@ impl Startup {
     }
 
     /// Without `founders`, the leader fills the log.
-    fn create_log(&mut self, founders: &[(MemberId, Bytes)], found: Log) -> Result<()> {
+    pub(super) fn create_log(&mut self, founders: &[(MemberId, Bytes)], found: Log) -> Result<()> {
         let data_dir = self.locked();
         let config = disk_room::prepare(&self.config, data_dir);
         let consensus = consensus_config(&config, data_dir)?;

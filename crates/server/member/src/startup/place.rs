@@ -20,6 +20,7 @@ use config::Url;
 use futures_util::future::LocalBoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
+use peer_dial::Dialer;
 use prost::Message as _;
 use replication::recovery::Step as RecoveryStep;
 use replication::repair::{RepairStatus, Wait};
@@ -34,7 +35,6 @@ use super::steps::Startup;
 use super::{disk_room, location};
 use crate::cluster::place_request;
 use crate::cluster::progress::{Progress, path_of};
-use crate::peer::dial::Dialer;
 use crate::peer::headers::{CLUSTER, PEER_URLS, TO};
 use crate::peer::{MEMBERS_PATH, PATH, reports, sender};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use config::{Config, Engine, InitialCluster, InitialState, Url};
 use futures_util::future::LocalBoxFuture;
+use peer_dial::Dialer;
 use replication::wal::CheckedLog;
 use start_plan::{
     Ask, Fault, Files, Flags, Found, Loading, Purpose, Reason, Replay, Round, Step, Warning,
@@ -17,13 +18,10 @@ use storage::restore::Progress;
 use super::load::LoadOptions;
 use super::open::{self, Loaded, Running};
 use super::repair::{self, old_files};
-use super::{
-    bootstrap, conversion, encryption_key, engine_choice, inspection, location, log, rejoin,
-};
+use super::{conversion, encryption_key, engine_choice, inspection, location, log, rejoin};
 use crate::applier::engines;
 use crate::capacity::DataSize;
 use crate::cluster::ask::{Asker, Seeker};
-use crate::peer::dial::Dialer;
 
 /// A process on its way to a running member.
 pub struct Startup {
@@ -137,7 +135,7 @@ impl Startup {
                 Step::Discover => {
                     self.listed = InitialCluster {
                         discovery: None,
-                        ..bootstrap::discover(&self.listed).await?
+                        ..peer_dial::discovery::discover(&self.listed).await?
                     };
                     return self.read_flags();
                 }

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use config::Config;
 use frontend::http::waiting::Router;
 use frontend::listen::{Frontend, ListenSettings, Routes};
-use member::peer::dial::Dialer;
+use peer_dial::Dialer;
 use telemetry::shutdown::Shutdown;
 use tls::TlsFiles;
 

@@ -8,15 +8,15 @@
 //! ```
 //!
 //! One `mkdir` creates the fence, so it needs nothing of the file system. It is removed when our home has taken the place of etcd's
-//! database, which etcd cannot open either. [`replication::takeover`] decides the steps.
+//! database, which etcd cannot open either. [`takeover_plan`] decides the steps.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use replication::takeover::Stage;
 use state::MemberId;
+use takeover_plan::Stage;
 
 use super::wal::{FENCE, first_index};
 use crate::data_dir::{self, DataDirError, Location};

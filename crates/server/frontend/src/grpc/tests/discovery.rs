@@ -1,9 +1,9 @@
 //! A member as the discovery service of another cluster.
 
 use config::Config;
-use member::startup::bootstrap;
 use metastore_proto::etcdserverpb::PutRequest;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use peer_dial::discovery;
 
 use crate::test_server::TestServer;
 
@@ -18,7 +18,7 @@ async fn discover(port: u16, number: u16, token: &str) -> Result<config::Bootstr
     let flags = flags.each_ref().map(String::as_str);
     let config = Config::from_flags(&flags).expect("good flags").config;
     let found =
-        bootstrap::discover(&config.initial_cluster).await.map_err(|error| error.to_string())?;
+        discovery::discover(&config.initial_cluster).await.map_err(|error| error.to_string())?;
     Ok(found.bootstrap().expect("it is listed"))
 }
 

@@ -7,6 +7,7 @@ use config::{TlsConfig, Url};
 use futures_util::future::{BoxFuture, join_all, try_join};
 use metastore_proto::metastore::v1::RecoverRequest;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
+use peer_dial::Dialer;
 use replication::recovery::Contact;
 use state::MemberId;
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use tonic::transport::Endpoint;
 
 use super::{patience, progress_of};
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
 
 /// The future is boxed, so that only this crate compiles the gRPC client.
 pub(super) fn find(handle: &MemberHandle) -> BoxFuture<'_, Vec<Contact>> {

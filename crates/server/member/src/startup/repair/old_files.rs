@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use config::Config;
+use peer_dial::Dialer;
 use replication::repair::Wait;
 use replication::wal::LogEnd;
 use start_plan::{Ask, Purpose, Round};
@@ -13,7 +14,6 @@ use thread_group::task;
 use super::urls_of_others;
 use crate::cluster::ask::Asker;
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
 
 /// How often a member with such files checks whether it has caught up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

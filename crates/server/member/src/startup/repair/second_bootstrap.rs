@@ -2,6 +2,7 @@
 //! has accepted a write.
 
 use config::Config;
+use peer_dial::Dialer;
 use replication::identity::has_bootstrapped_again;
 use start_plan::{Ask, Purpose};
 use storage::data_dir::DataDir;
@@ -10,7 +11,6 @@ use super::urls_of_others;
 use crate::cluster::ask::{Asker, Seeker, texts};
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
 use crate::requests::messages::CoreInput;
 use crate::startup::inspection::own_urls;
 

@@ -25,7 +25,7 @@ use tokio_stream::StreamExt;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::peer::dial::Dialer;
+use crate::dialer::Dialer;
 
 /// The first pause before the discovery service is asked again. It doubles up to [`DISCOVERY_RETRY_MAX`].
 const DISCOVERY_RETRY: Duration = Duration::from_secs(1);

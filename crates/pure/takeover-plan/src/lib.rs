@@ -17,10 +17,9 @@ mod rehearsal;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use replication::roster::ClusterReport;
 use state::members::Member;
 use state::{ClusterId, EntryId, FormatLevel, LogIndex, MemberId, Term};
-
-use crate::roster::ClusterReport;
 
 pub use rehearsal::{Comparison, Findings, Rehearsal, Span, UserHashes, Verdict};
 

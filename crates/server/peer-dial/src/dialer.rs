@@ -71,7 +71,10 @@ impl Dialer {
     }
 
     /// Opens a gRPC channel to one of `urls`. The address in `endpoint` is not dialed.
-    pub(crate) async fn channel(
+    ///
+    /// # Errors
+    /// No connection can be made.
+    pub async fn channel(
         self,
         endpoint: Endpoint,
         urls: Vec<Url>,
