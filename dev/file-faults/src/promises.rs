@@ -83,7 +83,10 @@ pub(crate) fn changes_only_marks(before: &Image, after: &Image) -> Result<()> {
         // A kill can leave the temporary file of a mark or of a spare.
         let name = file_name(path).trim_end_matches(".tmp");
         let is_mark = ["DIRECTORY", "OBJECTIONS", "LOCK"].contains(&name);
-        !is_mark && !name.ends_with(".spare") && !path.starts_with(FLIGHT)
+        let is_spare = name.ends_with(".spare") || name == "startup-space";
+        // These two only repeat `--wal-dir`. A member writes them again to read its log.
+        let is_new_link = ["log", "LOG_OWNER"].contains(&name) && before.get(path).is_none();
+        !is_mark && !is_spare && !is_new_link && !path.starts_with(FLIGHT)
     };
 
     changes_nothing(&before.files().filter(is_compared), &after.files().filter(is_compared))

@@ -343,7 +343,7 @@ impl DataDir {
         }
         let level = manifest.map_or(FormatLevel::FIRST, |manifest| manifest.level);
         Ok(DataDir {
-            own: Mutex::new(registration::OwnRecord::read(&home, level)?),
+            own: Mutex::new(registration::OwnRecord::read(&home, stamp.member, level)?),
             path: PinnedDir::new(location.path),
             home: PinnedDir::new(&home),
             log: PinnedDir::new(&log),

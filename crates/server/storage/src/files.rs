@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{Access, AtFlags, CWD, FallocateFlags, accessat};
 use rustix::io::Errno;
 
 /// An operation on a file or a folder failed.
@@ -94,6 +94,18 @@ pub(crate) fn remove_durably(path: &Path) -> Result<(), FileError> {
     };
     removed.map_err(FileError::new("remove", path))?;
     sync_dir(folder_of(path))
+}
+
+/// Checks that this process may create and remove files in a folder.
+pub(crate) fn check_writable(folder: &Path) -> Result<(), FileError> {
+    let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+    match accessat(CWD, folder, rights, AtFlags::EACCESS) {
+        Err(error @ (Errno::ACCESS | Errno::ROFS)) => {
+            Err(FileError::new("write to", folder)(error.into()))
+        }
+        // Some container runtimes reject the system call itself.
+        _ => Ok(()),
+    }
 }
 
 /// The names in a folder, sorted.

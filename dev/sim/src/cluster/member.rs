@@ -257,7 +257,7 @@ impl Member {
     /// Whether it can replay its log without a saved state.
     pub(super) fn has_whole_log(&self) -> bool {
         let log = CheckedLog::open(&self.disk, self.cluster, self.id).ok().flatten();
-        log.and_then(CheckedLog::first_committed) == Some(LogIndex(1))
+        log.and_then(CheckedLog::first_entry) == Some(LogIndex(1))
             && !self.continues_after_snapshot()
     }
 

@@ -175,7 +175,7 @@ impl<S: SegmentSource> CheckedLog<S> {
     }
 
     /// The same as if the segments before `floor` had been released. Each segment begins with term and vote, so the rest is a whole log
-    /// if it [continues](CheckedLog::first_committed) a saved state.
+    /// if it [continues](CheckedLog::first_entry) a saved state.
     ///
     /// # Errors
     /// As for [`CheckedLog::open`].
@@ -212,9 +212,15 @@ impl<S: SegmentSource> CheckedLog<S> {
         Ok(Some(CheckedLog { source, chain, oldest, next_segment, salt }))
     }
 
-    /// The first entry on disk that is known to be committed.
-    pub fn first_committed(self) -> Option<LogIndex> {
-        Some(self.replay(LogIndex(0), 0).next_committed().ok()??.index)
+    /// The first entry on disk.
+    pub fn first_entry(self) -> Option<LogIndex> {
+        let mut replay = self.replay(LogIndex(0), 0);
+        if let Some(first) = replay.next_committed().ok()? {
+            return Some(first.index);
+        }
+
+        let log = replay.finish().ok()?;
+        (log.last_index() >= log.begins_at).then_some(LogIndex(log.begins_at))
     }
 
     /// Whether it is the log of a member that has joined, and has not received an entry or a snapshot.

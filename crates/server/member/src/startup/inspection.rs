@@ -206,7 +206,7 @@ pub fn read_log(
         match check(data_dir, floor) {
             Err(later) => fault.last = later.last.or(fault.last),
             Ok(rest) => {
-                let first = rest.and_then(CheckedLog::first_committed);
+                let first = rest.and_then(CheckedLog::first_entry);
                 if first.is_none_or(|first| {
                     saved_index(config, data_dir).is_none_or(|saved| first.0 > saved.0 + 1)
                 }) {

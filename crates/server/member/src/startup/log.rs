@@ -54,7 +54,7 @@ pub fn is_whole(config: &Config, data_dir: &DataDir) -> bool {
     let Ok(Some(log)) = check(config, data_dir) else { return false };
 
     log.snapshot().is_ok_and(|mark| mark.is_none_or(|mark| mark.index == 0))
-        && log.first_committed() == Some(LogIndex(1))
+        && log.first_entry() == Some(LogIndex(1))
 }
 
 /// Checks that it is the log which the directory was last used with, and all of it.

@@ -6,7 +6,7 @@ use std::path::Path;
 use prost::Message;
 use replication::repair::Directory;
 use state::repair::{Cause, DirectoryId};
-use state::{FormatLevel, LogIndex};
+use state::{FormatLevel, LogIndex, MemberId};
 
 use super::records::{self, Record};
 use super::{DataDir, DataDirError, peers};
@@ -44,16 +44,15 @@ pub(super) struct Content {
 }
 
 impl OwnRecord {
-    /// A damaged file may have had a fence, so it reads as one.
-    pub(super) fn read(home: &Path, level: FormatLevel) -> Result<OwnRecord, FileError> {
+    /// A file that is damaged or lost may have had a fence, so it reads as one.
+    pub(super) fn read(home: &Path, member: MemberId, level: FormatLevel) -> Result<OwnRecord, FileError> {
+        let peers = peers::read(home);
         let content = match records::read(&home.join(DIRECTORY))? {
-            Record::Missing => Content::default(),
-            // Nobody could lift the fence of a member that is alone. If it is not, the others reject its new id.
-            Record::Damaged if peers::read(home).members.len() < 2 => Content::default(),
-            Record::Damaged => {
-                Content { fence: Some(Cause::Outdated.into()), ..Content::default() }
-            }
             Record::Sound(content) => content,
+            Record::Missing if !peers.registrations.contains_key(&member.0) => Content::default(),
+            // Nobody could lift the fence of a member that is alone. If it is not, the others reject its new id.
+            _ if peers.members.len() < 2 => Content::default(),
+            _ => Content { fence: Some(Cause::Outdated.into()), ..Content::default() },
         };
         Ok(OwnRecord { level, content })
     }

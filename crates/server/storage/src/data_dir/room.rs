@@ -11,13 +11,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use rustix::fs::{Access, AtFlags, CWD, accessat};
-use rustix::io::Errno;
-
 use super::layout::names_if_any;
 use super::set_aside::is_state;
 use super::{DataDir, Location};
-use crate::files::FileError;
+use crate::files::{FileError, check_writable};
 use crate::volume::prove_room;
 
 /// No file has this name.
@@ -79,17 +76,6 @@ impl DataDir {
         let used = parents.iter().find(|it| it.join(name).exists());
         let is_usable = |it: &&PathBuf| can_rename(&self.home, it) && check_writable(it).is_ok();
         used.or_else(|| parents.iter().find(is_usable)).unwrap_or(&parents[0]).join(name)
-    }
-}
-
-fn check_writable(folder: &Path) -> Result<(), FileError> {
-    let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-    match accessat(CWD, folder, rights, AtFlags::EACCESS) {
-        Err(error @ (Errno::ACCESS | Errno::ROFS)) => {
-            Err(FileError::new("write to", folder)(error.into()))
-        }
-        // Some container runtimes reject the system call itself.
-        _ => Ok(()),
     }
 }
 

@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use replication::messages::SegmentId;
 use replication::wal::segment::HEADER_BYTES;
 use replication::wal::{Segment, record};
-use state::FormatLevel;
 
 use super::layout::{header_of, names_if_any, segments_in};
 use super::log_copy::LOG_COPY;
@@ -25,7 +24,8 @@ use super::log_folder::{is_same_file, lock_linked, owner_of};
 use super::manifest::MANIFEST;
 use super::no_room::GIVEN_UP;
 use super::peers::PEERS;
-use super::registration::{DIRECTORY, OwnRecord};
+use super::records::{self, Record};
+use super::registration::{Content, DIRECTORY};
 use super::{
     DataDir, DataDirError, DirectoryLock, LOCK, LOG, LOG_CREATED, Location, SNAP, is_engine_folder,
     marks, runs,
@@ -191,9 +191,10 @@ impl WorkingCopy {
 
     /// Takes each segment from `log-copy/` of which that has more records than the log.
     fn complete(&mut self, segments: &mut BTreeMap<SegmentId, PathBuf>) -> Result<(), FileError> {
-        let recorded = OwnRecord::read(&Location::new(&self.path).database(), FormatLevel::FIRST)?;
-        let found = || segments.values().find_map(|file| Some(header_of(file)?.salt));
-        let salt = recorded.content.log.or_else(found);
+        let salt = match records::read(&self.home.join(DIRECTORY)) {
+            Ok(Record::Sound(Content { log: Some(salt), .. })) => Some(salt),
+            _ => segments.values().find_map(|file| Some(header_of(file)?.salt)),
+        };
         // A file may be of another log, not written yet, or recycled already.
         let is_own = |id: SegmentId, file: &Path| {
             header_of(file).is_none_or(|it| it.id == id && salt.is_none_or(|salt| salt == it.salt))

@@ -14,7 +14,7 @@ use super::contents::{Content, Contents};
 use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, Scope, TABLES, row_key};
 use super::options::RocksOptions;
 use super::rows::{Rows, TableRow};
-use crate::files::{FileError, create_dir, names_in};
+use crate::files::{FileError, check_writable, create_dir, names_in};
 use crate::volume::Volume;
 
 /// The format of an engine that has never had another keyspace than `default`.
@@ -98,6 +98,7 @@ pub(super) fn open(
     rows: &Rows,
 ) -> Result<Opened, OpenError> {
     create_dir(path)?;
+    check_writable(path)?;
     refuse_incomplete(path)?;
     let rocks = |source| OpenError::Rocks { path: path.to_path_buf(), source };
     let cache = usize::try_from(options.block_cache_bytes()).unwrap_or(usize::MAX);
