@@ -47,7 +47,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     ("tls", &["metastore-certificates", "telemetry"], &["testkit"]),
     ("admission", &["config", "thread-group"], &[]),
-    ("peer-dial", &["tls"], &[]),
+    ("peer-dial", &["tls"], &["testkit"]),
     ("member", &["admission", "peer-dial", "start-plan", "storage"], &["testkit"]),
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),

@@ -34,13 +34,17 @@ impl StoppedMember {
         let path = data_dir_of(arguments)?;
         stamp_of(path)?;
 
+        let copy_into = |parent: &Path| {
+            let folder = Copies::create(parent).context("set TMPDIR to a writable directory")?;
+            anyhow::Ok((WorkingCopy::create(path, purpose, &folder.0)?, folder))
+        };
+
         // A container may have no temporary directory, and the volume may be full.
-        let folder = Copies::create(&std::env::temp_dir()).or_else(|error| {
-            let others = [path, Path::new("/dev/shm")];
-            let created = others.into_iter().find_map(|it| Copies::create(it).ok());
-            created.ok_or_else(|| error.context("set TMPDIR to a writable directory"))
+        let (copy, folder) = copy_into(&std::env::temp_dir()).or_else(|error| {
+            let others = [Path::new("/dev/shm"), path];
+            let is_of_disk = matches!(error.downcast_ref(), None | Some(DataDirError::File(_)));
+            others.iter().filter(|_| is_of_disk).find_map(|it| copy_into(it).ok()).ok_or(error)
         })?;
-        let copy = WorkingCopy::create(path, purpose, &folder.0)?;
         StoppedMember::of(copy, folder, master_keys(arguments)?.as_ref())
     }
 
@@ -54,7 +58,7 @@ impl StoppedMember {
             let stamp = stamp_of(&folder.0)?;
             let data_dir = match DataDir::open_with(&folder.0, &stamp, master) {
                 // The key may be meant for a new member.
-                Err(DataDirError::NotEncrypted { .. }) => DataDir::open(&folder.0, &stamp),
+                Err(DataDirError::NotEncrypted { .. }) if copy.purpose == CopyPurpose::Restore => DataDir::open(&folder.0, &stamp),
                 opened => opened,
             }?;
             Ok((config_of(&data_dir)?, Arc::new(data_dir)))

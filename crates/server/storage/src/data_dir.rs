@@ -192,7 +192,8 @@ pub enum DataDirError {
     SharedLog { owner: PathBuf, log: PathBuf },
     /// There is a log or a snapshot, but nothing says to which member it belongs.
     #[error(
-        "data directory {} contains data in {} but no MANIFEST: restore the MANIFEST or use an empty directory",
+        "data directory {} contains data in {} but no MANIFEST: restore the MANIFEST or use an empty directory. If no \
+         other member has the data, first save it with `metastore repair`",
         path.display(),
         found.display()
     )]

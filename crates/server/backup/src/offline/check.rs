@@ -75,9 +75,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     Err(name_original(&member.copy, &anyhow!("{}\n{}{advice}", problems.join("\n"), report.text)))
 }
 
-/// Whether a startup could use the log and the saved state.
+/// Whether a member could read the log and all of the saved state.
 pub(super) fn is_readable(config: &Config, data_dir: &mut Arc<DataDir>) -> bool {
     read(config, data_dir, &mut Report { text: String::new(), json: json!({}) }).is_empty()
+        && engines::verify(config, data_dir).is_ok()
 }
 
 /// Returns the errors that a startup would meet.

@@ -33,6 +33,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let log = log::check(&member.config, &member.data_dir);
     let log = log.map_err(|error| name_original(&member.copy, &error))?;
     let Some(log) = log else { return Ok(String::new()) };
+    if let Err(error) = log::check_recorded(&member.data_dir, &log) {
+        writeln!(std::io::stderr(), "warning: {error}")?;
+    }
+
     let mut replay = log.replay(LogIndex(from), 0);
     let mut output = BufWriter::new(std::io::stdout().lock());
     let mut print = |index, entry: &Entry| {

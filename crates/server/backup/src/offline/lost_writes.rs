@@ -51,6 +51,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         }
     }
     out.flush().context("print the changes")?;
+    for error in &member.copy.unreadable {
+        writeln!(notes, "a file is left out: {}", config::chain(error))?;
+    }
     match loss {
         Some(Loss::Damage(place)) => {
             writeln!(notes, "the log is damaged, so later changes are missing: {place}")?

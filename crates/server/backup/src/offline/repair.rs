@@ -6,10 +6,12 @@
 //!
 //! That format has no place for keyspaces, so a cluster that has used them is saved as a checkpoint.
 
+use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use replication::wal::ReplayError;
 use serde_json::json;
 use start_plan::Fault;
 use state::checkpoint::CheckpointWriter;
@@ -57,7 +59,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let json = json!({
         "file": file.to_string_lossy(),
         "revision": revision,
-        "damage": loss.and_then(Loss::place).map(|place| place.to_string()),
+        "damage": loss.map(|loss| loss.place().map_or(loss.to_string(), |it| it.to_string())),
         "set_aside": source,
         "warnings": warnings,
     });
@@ -115,27 +117,34 @@ fn newest_copy(
 
 /// The working copy is put on the disk of `file`.
 fn read(path: &Path, master: Option<&MasterKeys>, file: &Path) -> Result<Salvage> {
-    let read = |has_manifest: bool| {
+    let attempt = |prepare: fn(&WorkingCopy) -> Result<(), DataDirError>| {
         let folder = Copies::near(file)?;
         let copy = WorkingCopy::create(path, CopyPurpose::Salvage, &folder.0)?;
-        if !has_manifest {
-            copy.rebuild_manifest()?;
-        }
+        prepare(&copy)?;
         let mut member = StoppedMember::of(copy, folder, master)?;
         anyhow::Ok(Salvage { state: newest_state(&mut member), member })
     };
 
-    let Err(error) = stamp_of(path) else { return read(true) };
-    let lacks_manifest = matches!(
-        error.downcast_ref(),
-        Some(
-            DataDirError::ManifestLost { .. }
-                | DataDirError::ManifestDamaged { .. }
-                | DataDirError::File(_)
-        )
-    );
-    let rebuilt = (lacks_manifest && master.is_none()).then(|| read(false).ok()).flatten();
+    let error = match stamp_of(path).and_then(|_| attempt(|_| Ok(()))) {
+        // The manifest has no checksum, so only the log shows that an id in it is wrong.
+        Ok(Salvage { state: Err(error), member }) if error.chain().any(is_foreign_log) => {
+            name_original(&member.copy, &error)
+        }
+        Err(error) if may_be_of_manifest(&error) => error,
+        result => return result,
+    };
+
+    let rebuilt = master.is_none().then(|| attempt(WorkingCopy::rebuild_manifest).ok()).flatten();
     rebuilt.filter(|it| it.applied() > LogIndex(0)).ok_or(error)
+}
+
+fn is_foreign_log(error: &(dyn Error + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(ReplayError::Foreign { .. }))
+}
+
+fn may_be_of_manifest(error: &anyhow::Error) -> bool {
+    use DataDirError::{File, ManifestDamaged, ManifestLost};
+    matches!(error.downcast_ref(), None | Some(ManifestLost { .. } | ManifestDamaged { .. } | File(_)))
 }
 
 impl Salvage {

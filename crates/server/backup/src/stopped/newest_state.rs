@@ -90,7 +90,7 @@ fn readable_log(
         let is_earlier =
             |place: &Place| loss.and_then(Loss::place).is_none_or(|end| order(*place) < order(end));
         let end = found.and_then(Loss::place).filter(is_earlier).ok_or(error);
-        member.copy.cut_log(&member.data_dir, end.context("read the log")?)?;
+        member.copy.cut_log(&member.data_dir, end?)?;
         loss = found;
     }
 }
@@ -98,8 +98,8 @@ fn readable_log(
 fn saved_state(member: &StoppedMember, log: Option<&CheckedLog<Segments>>) -> Result<SavedState> {
     let StoppedMember { config, data_dir, .. } = member;
     // The memory engine does without a damaged snapshot by itself.
-    let is_needless = config.engine != Engine::Memory && log::is_whole(config, data_dir);
-    if is_needless && !engines::verify(config, data_dir).is_ok_and(|_| has_data(member)) {
+    let can_rebuild = config.engine != Engine::Memory && log::is_whole(config, data_dir);
+    if can_rebuild && !engines::verify(config, data_dir).is_ok_and(|_| has_data(member)) {
         data_dir.remove_rocksdb()?;
     }
 

@@ -41,7 +41,8 @@ pub(super) fn with_log<T>(
     work(&LogStart { cluster, member, log: &log, marker: data_dir, floor: data_dir.log_floor() })
 }
 
-/// Checks the log; `None` if the member has none.
+/// Checks the records of the log; `None` if the member has none. Whether a member may use the log
+/// is decided by [`read_log`](super::read_log).
 ///
 /// # Errors
 /// It is damaged or cannot be read.
@@ -58,7 +59,10 @@ pub fn is_whole(config: &Config, data_dir: &DataDir) -> bool {
 }
 
 /// Checks that it is the log which the directory was last used with, and all of it.
-pub(super) fn check_recorded(
+///
+/// # Errors
+/// It is not.
+pub fn check_recorded(
     data_dir: &DataDir,
     log: &CheckedLog<Segments>,
 ) -> Result<(), LogStartError> {

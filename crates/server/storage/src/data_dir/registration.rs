@@ -110,6 +110,17 @@ impl DataDir {
         self.edit_record(|it| (it.log, it.log_end) = (Some(salt), None))
     }
 
+    /// Tells the `home` of files that are set aside which log they had, and how much of it.
+    pub(super) fn copy_log_record(&self, home: &Path) -> Result<(), FileError> {
+        let Content { log, log_end, .. } = self.own.lock().content;
+        // A move that continues after a crash may have cleared the record already.
+        if log.is_none() {
+            return Ok(());
+        }
+
+        records::write(&home.join(DIRECTORY), &Content { log, log_end, ..Content::default() })
+    }
+
     /// Whether the member has seen its cluster new, and has not brought it to the highest format level yet.
     pub fn is_founder(&self) -> bool {
         self.own.lock().content.is_founder

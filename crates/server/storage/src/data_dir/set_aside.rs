@@ -158,6 +158,7 @@ impl DataDir {
         let manifest = self.home.join(MANIFEST);
         let manifest = fs::read(&manifest).map_err(FileError::new("read", &manifest))?;
         write_atomically(&to.join(MANIFEST), &manifest)?;
+        self.copy_log_record(to)?;
         for name in names_in(&self.home)? {
             // After an interruption, an empty `snap` has taken the place of the one that has moved.
             if is_state(&name) && !to.join(&name).exists() {

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Opening a directory and replaying its log change files, but the original must stay as it is, and
-//! may be read-only. Large files are linked.
+//! may be read-only. Files that nobody changes are linked.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -56,12 +56,12 @@ pub struct WorkingCopy {
     pub has_copied_log: bool,
     pub last_segment: Option<SegmentId>,
     pub(super) path: PathBuf,
-    purpose: CopyPurpose,
+    pub purpose: CopyPurpose,
     source: PathBuf,
     home: PathBuf,
     /// `None` for a home that was copied without its log.
     log: Option<PathBuf>,
-    _locks: [Option<DirectoryLock>; 2],
+    locks: Vec<DirectoryLock>,
 }
 
 impl WorkingCopy {
@@ -84,9 +84,14 @@ impl WorkingCopy {
             source: source.to_path_buf(),
             home: Location::new(source).found_home(),
             log: None,
-            _locks: [None, None],
+            locks: Vec::new(),
         };
-        if purpose == CopyPurpose::Restore { copy.find_backup() } else { copy.lock_member() }?;
+        if purpose == CopyPurpose::Restore {
+            copy.find_backup()?;
+        } else {
+            copy.lock_member()?;
+            copy.find_member_log()?;
+        }
 
         let home = Location::new(path).database();
         let own = [MANIFEST, DIRECTORY, PEERS, LOG_CREATED, GIVEN_UP, SNAP];
@@ -115,10 +120,21 @@ impl WorkingCopy {
     }
 
     fn lock_member(&mut self) -> Result<(), DataDirError> {
-        let location = Location::new(&self.source);
-        let lock = File::open(self.home.join(LOCK)).ok();
+        let path = self.home.join(LOCK);
+        let lock = self.note_error(File::open(&path).map_err(FileError::new("read", &path)));
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
             return Err(DataDirError::InUse { path: self.source.clone() });
+        }
+
+        self.locks.extend(lock.map(DirectoryLock));
+        Ok(())
+    }
+
+    fn find_member_log(&mut self) -> Result<(), DataDirError> {
+        let location = Location::new(&self.source);
+        if let Err(error) = DataDir::reject_shared_log(location) {
+            // A salvage has `log-copy/` instead.
+            return if self.purpose == CopyPurpose::Check { Err(error) } else { Ok(()) };
         }
 
         let log = location.log_of(&self.home);
@@ -127,7 +143,7 @@ impl WorkingCopy {
             // Its disk may be lost.
             locked => locked.unwrap_or_default(),
         };
-        self._locks = [lock.map(DirectoryLock), log_lock];
+        self.locks.extend(log_lock);
 
         // A startup drops the link if the operator has moved the log to its default place.
         let default = location.default_log();
@@ -172,9 +188,10 @@ impl WorkingCopy {
     }
 
     fn add_log(&mut self) -> Result<(), DataDirError> {
+        self.note_error(self.log.as_deref().map(names_in).transpose());
         let mut segments = self.log.as_deref().map(segments_in).transpose()?.unwrap_or_default();
         if self.purpose != CopyPurpose::Check {
-            self.complete(&mut segments)?;
+            self.add_from_log_copy(&mut segments)?;
         }
         if self.purpose == CopyPurpose::Restore && segments.is_empty() {
             return Err(DataDirError::CopyWithoutLog { home: self.home.clone() });
@@ -190,7 +207,7 @@ impl WorkingCopy {
     }
 
     /// Takes each segment from `log-copy/` of which that has more records than the log.
-    fn complete(&mut self, segments: &mut BTreeMap<SegmentId, PathBuf>) -> Result<(), FileError> {
+    fn add_from_log_copy(&mut self, segments: &mut BTreeMap<SegmentId, PathBuf>) -> Result<(), FileError> {
         let salt = match records::read(&self.home.join(DIRECTORY)) {
             Ok(Record::Sound(Content { log: Some(salt), .. })) => Some(salt),
             _ => segments.values().find_map(|file| Some(header_of(file)?.salt)),
@@ -243,7 +260,13 @@ impl WorkingCopy {
         }
         // Unlike `fs::copy`, this makes a writable file of a read-only one.
         let copied = io::copy(&mut file, &mut create_truncated(to)?);
-        copied.map(drop).map_err(FileError::new("copy", from))
+        copied.map(drop).map_err(FileError::new("copy to", to))
+    }
+
+    /// The reader finds out by itself whether it needs a file that does not exist.
+    fn note_error<T>(&mut self, result: Result<T, FileError>) -> Option<T> {
+        let exists = |error: &FileError| error.source.kind() != io::ErrorKind::NotFound;
+        result.map_err(|error| self.unreadable.extend(Some(error).filter(exists))).ok()
     }
 
     /// Whether neither the original nor the copy will change the file.
