@@ -70,8 +70,6 @@ pub struct RepairStatus {
     /// The shell is to delete the saved state, start again from the [`lost_state`](crate::consensus::lost_state), and ask for a
     /// replacement with [`Cause::NoRoom`].
     pub gives_up_state: bool,
-    /// A leader with its own state has logged the repair, and a quorum of other voters is sound. Damaged files may go for room.
-    pub has_source: bool,
 }
 
 /// A sentence without its subject, which is the member.
@@ -226,7 +224,7 @@ pub(crate) struct Verdict {
     /// For an admitted [`Cause::NoRoom`]: a quorum of other voters has sound data and the log up to this entry. Otherwise 0.
     #[prost(uint64, tag = "4")]
     pub(crate) kept_by_others: u64,
-    /// See [`RepairStatus::has_source`].
+    /// The leader has logged the repair, and a quorum of other voters is sound.
     #[prost(bool, tag = "5")]
     pub(crate) has_source: bool,
 }

@@ -62,8 +62,6 @@ pub struct LeaderChanges {
 pub struct SharedStatus {
     /// Each proposal that waits for its outcome has a reference.
     pub(crate) proposals: Arc<()>,
-    /// The folder of a damaged RocksDB that this run does without, until a task takes care of it.
-    pub(crate) unused_state: parking_lot::Mutex<Option<storage::data_dir::OldFiles>>,
     /// See [`RaftStatus::sole_member`].
     pub sole_member: AtomicBool,
     /// The leader's id, or 0.

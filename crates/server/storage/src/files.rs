@@ -96,12 +96,11 @@ pub(crate) fn remove_durably(path: &Path) -> Result<(), FileError> {
     sync_dir(folder_of(path))
 }
 
-/// Checks that this process may create and remove files in a folder.
-pub(crate) fn check_writable(folder: &Path) -> Result<(), FileError> {
-    let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-    match accessat(CWD, folder, rights, AtFlags::EACCESS) {
+/// Checks that this process may read and change a file or a folder, if that exists.
+pub(crate) fn check_writable(path: &Path) -> Result<(), FileError> {
+    match accessat(CWD, path, Access::READ_OK | Access::WRITE_OK, AtFlags::EACCESS) {
         Err(error @ (Errno::ACCESS | Errno::ROFS)) => {
-            Err(FileError::new("write to", folder)(error.into()))
+            Err(FileError::new("write to", path)(error.into()))
         }
         // Some container runtimes reject the system call itself.
         _ => Ok(()),

@@ -16,7 +16,7 @@ use replication::wal::CheckedLog;
 use start_plan::Replayed;
 use state::MemberId;
 use state::command::Publish;
-use storage::data_dir::{DataDir, OldFiles, Stamp};
+use storage::data_dir::{DataDir, Stamp};
 use storage::log_start::Segments;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +33,6 @@ use crate::handle::{HandleParts, MemberHandle};
 use crate::peer::Peers;
 use crate::requests::inbox::{self, CoreReceiver, CoreSender};
 use crate::requests::messages::CoreInput;
-use crate::status::SharedStatus;
 
 /// A member whose core thread runs.
 pub struct Running {
@@ -161,10 +160,8 @@ fn assemble(
     let admission = Arc::new(Admission::new(Shares::new(&config.limits)));
     let peers =
         Peers::start(config, data_dir, &core_sender, runtime.handle(), state.reader(), &admission)?;
-    let status = Arc::<SharedStatus>::default();
     if let Some((missing, tables)) = missing_snapshot.zip(lost_tables) {
         peers.note_lost_state(missing.index, tables);
-        *status.unused_state.lock() = Some(OldFiles::of_state(data_dir.rocksdb()?));
     }
     // Nobody calls a member that was removed, so it must ask.
     for other in repair::known_others(data_dir) {
@@ -176,7 +173,7 @@ fn assemble(
     let handle = MemberHandle::new(HandleParts {
         core: core_sender,
         reader: state.reader().clone(),
-        status,
+        status: Arc::default(),
         peers,
         config: configured.clone(),
         admission,

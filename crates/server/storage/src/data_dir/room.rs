@@ -73,9 +73,11 @@ impl DataDir {
     /// The directory of this name for files that are set aside. It need not exist yet.
     pub(super) fn place_aside(&self, name: &str) -> PathBuf {
         let parents = Location::new(&self.path).parents();
-        let used = parents.iter().find(|it| it.join(name).exists());
         let is_usable = |it: &&PathBuf| can_rename(&self.home, it) && check_writable(it).is_ok();
-        used.or_else(|| parents.iter().find(is_usable)).unwrap_or(&parents[0]).join(name)
+
+        // A move that has begun continues in its place.
+        let best = parents.iter().filter(is_usable).min_by_key(|it| !it.join(name).exists());
+        best.unwrap_or(&parents[0]).join(name)
     }
 }
 

@@ -71,7 +71,7 @@ pub struct OldFiles {
     pub path: PathBuf,
     pub end: LogEnd,
     /// Exists only if their log is on another disk.
-    log: Option<PathBuf>,
+    log: PathBuf,
 }
 
 impl DataDir {
@@ -142,7 +142,7 @@ impl DataDir {
         if plan.end != Some(LogEnd::EMPTY) {
             return Ok(Some(path));
         }
-        OldFiles { path, end: LogEnd::EMPTY, log: Some(log) }.remove()?;
+        OldFiles { path, end: LogEnd::EMPTY, log }.remove()?;
         Ok(None)
     }
 
@@ -206,7 +206,7 @@ impl DataDir {
     pub fn old_files(&self) -> Vec<OldFiles> {
         let found =
             Location::new(&self.path).folders_aside(PREFIX).into_iter().filter_map(|path| {
-                let log = Some(self.log.join(path.file_name()?));
+                let log = self.log.join(path.file_name()?);
                 match records::read(&path.join(SET_ASIDE)) {
                     Ok(Record::Sound(Plan { end: Some(end), .. })) => {
                         Some(OldFiles { path, end, log })
@@ -228,16 +228,10 @@ impl Location<'_> {
 }
 
 impl OldFiles {
-    /// The folder of an engine, which has no entry beyond the log that is in use.
-    pub fn of_state(path: PathBuf) -> OldFiles {
-        OldFiles { path, end: LogEnd::EMPTY, log: None }
-    }
-
     /// Whether their disks have room for the same amount again, and for `more_bytes`.
     pub fn leave_room(&self, more_bytes: u64) -> bool {
-        self.log
+        [&self.log, &self.path]
             .iter()
-            .chain([&self.path])
             .all(|folder| Volume::of(folder).free_bytes >= bytes_in(folder) + more_bytes)
     }
 
@@ -245,7 +239,7 @@ impl OldFiles {
     /// A file cannot be removed. The plan goes last, so that the next startup continues.
     pub fn remove(&self) -> Result<(), FileError> {
         let member = Location::new(&self.path).member();
-        self.log.iter().chain([&member, &self.path]).try_for_each(|path| remove_durably(path))
+        [&self.log, &member, &self.path].iter().try_for_each(|path| remove_durably(path))
     }
 }
 

@@ -207,7 +207,10 @@ impl WorkingCopy {
     }
 
     /// Takes each segment from `log-copy/` of which that has more records than the log.
-    fn add_from_log_copy(&mut self, segments: &mut BTreeMap<SegmentId, PathBuf>) -> Result<(), FileError> {
+    fn add_from_log_copy(
+        &mut self,
+        segments: &mut BTreeMap<SegmentId, PathBuf>,
+    ) -> Result<(), FileError> {
         let salt = match records::read(&self.home.join(DIRECTORY)) {
             Ok(Record::Sound(Content { log: Some(salt), .. })) => Some(salt),
             _ => segments.values().find_map(|file| Some(header_of(file)?.salt)),
@@ -235,7 +238,7 @@ impl WorkingCopy {
     fn add(&mut self, from: &Path, to: &Path) -> Result<(), FileError> {
         let name = to.file_name().and_then(|it| it.to_str()).unwrap_or_default();
         let is_text_log = name.starts_with("LOG");
-        if is_text_log || [LOCK, STARTUP_SPACE].contains(&name) || name.ends_with(".tmp") {
+        if is_text_log || name == STARTUP_SPACE || name.ends_with(".tmp") {
             return Ok(());
         }
 

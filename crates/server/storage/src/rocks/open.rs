@@ -98,7 +98,9 @@ pub(super) fn open(
     rows: &Rows,
 ) -> Result<Opened, OpenError> {
     create_dir(path)?;
+    // RocksDB would replace its text log before it notices.
     check_writable(path)?;
+    check_writable(&path.join("LOCK"))?;
     refuse_incomplete(path)?;
     let rocks = |source| OpenError::Rocks { path: path.to_path_buf(), source };
     let cache = usize::try_from(options.block_cache_bytes()).unwrap_or(usize::MAX);

@@ -242,14 +242,7 @@ impl Repair {
             _ => self.lacks_commits_of_learner(log).then_some(Wait::NewerMember),
         };
         let gives_up_state = self.gives_up_state(log);
-        RepairStatus {
-            cause,
-            is_fenced: self.is_fenced(),
-            wait,
-            other_histories,
-            gives_up_state,
-            has_source: self.has_source(log),
-        }
+        RepairStatus { cause, is_fenced: self.is_fenced(), wait, other_histories, gives_up_state }
     }
 
     /// Where the log of this member ends.

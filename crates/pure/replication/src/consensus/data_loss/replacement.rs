@@ -150,10 +150,11 @@ impl Consensus {
         }
     }
 
-    /// Whether a voter could lead at once. A leader takes no writes while its successor catches up.
+    /// Whether a sound voter could lead at once. A leader takes no writes during a transfer.
     fn has_successor(&self) -> bool {
         let raft = &self.raw.raft;
-        let successor = self.best_successor().filter(|id| !self.repair.lacks_data(MemberId(*id)));
+        let is_sound = |id| !self.repair.lacks_data(id) && !self.repair.asks_for_repair(id);
+        let successor = self.best_successor().filter(|id| is_sound(MemberId(*id)));
         successor
             .and_then(|id| raft.prs().get(id))
             .is_some_and(|it| it.matched >= raft.raft_log.committed)

@@ -11,12 +11,14 @@
 //! |---|---|---|
 //! | a follower that [progresses](super::followers) | any size | is used up |
 //! | any other member, until a long silence | `follower_log_bytes_max` | is short |
+//! | any other member, while the state is damaged | any size | is short |
 //!
 //! Only the leader knows how far the others are; a follower, which may lead soon, keeps as much as the limit allows.
 
 use raft::StateRole;
 use state::MemberId;
 use state::mutants::{self, Mutant};
+use state::repair::Cause;
 
 use crate::disk_space::DiskRoom;
 use crate::messages::{Fatal, SegmentId};
@@ -83,7 +85,9 @@ impl Consensus {
         if !self.disk_room.is_short && !self.is_alone() {
             let for_others = self.writer.needed_from(self.needed_by_others().saturating_add(1));
             let affordable = self.writer.newest_within(self.config.follower_log_bytes_max);
-            needed = needed.min(for_others.max(affordable));
+            // A damaged state yields no snapshot, so the log may be all that brings a member back.
+            let is_damaged = self.replacement.cause() == Some(Cause::DataDamaged);
+            needed = needed.min(if is_damaged { SegmentId(0) } else { for_others.max(affordable) });
         }
         if let Some(sound) = self.writer.first_after_damage()
             && sound <= self.writer.needed_from(for_start)

@@ -61,8 +61,10 @@ async fn measure(handle: &MemberHandle, data_dir: &DataDir) -> Result<Exchange> 
     let mut source =
         SnapshotSource::new(handle.reader().engine_view(), data_dir.stamp().cluster, 0)?;
     let mut sample = Vec::new();
+    // A damaged state may give no sample. Then nothing shows that the leader's would not fit.
     while sample.len() < SAMPLE_BYTES
-        && let Some(part) = source.next_part()?
+        && handle.inspect(|it| it.applied.0 > 0)
+        && let Ok(Some(part)) = source.next_part()
     {
         sample.extend_from_slice(&part);
     }

@@ -43,18 +43,15 @@ async fn has_cluster_all(config: &Config, data_dir: &DataDir, end: LogEnd) -> bo
 /// Ends when the member has caught up.
 pub(super) async fn watch(handle: &MemberHandle, data_dir: &DataDir) {
     let (config, mut kept) = (Config::clone(&handle.config()), data_dir.old_files());
-    kept.extend(handle.status.unused_state.lock().take());
     while !kept.is_empty() {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        kept.retain(|files| files.path.exists());
         let status = handle.status.repair.borrow().clone();
         let has_caught_up = status.cause.is_none() && handle.read_barrier().await.is_ok();
         for files in std::mem::take(&mut kept) {
             let is_urgent = matches!(status.wait, Some(Wait::CatchUp | Wait::Room))
                 && !leave_room(&config, &files);
             let is_proved = match files.end {
-                // They may be the last copy of what the log no longer has.
-                LogEnd::EMPTY => has_caught_up || is_urgent && status.has_source,
+                LogEnd::EMPTY => has_caught_up,
                 end if has_caught_up => {
                     handle.inspect(|it| end.is_within(&it.tables.terms, it.applied))
                 }

@@ -8,6 +8,8 @@
 //! takes no entries, and asks for a snapshot ────▶ sends it, once it fits
 //! ```
 //!
+//! A member with a damaged state does the same if the leader's does not fit beside it.
+//!
 //! # Why it is safe
 //!
 //! - Term, vote and the end of the log stay, so the member votes as before.
@@ -15,7 +17,7 @@
 //! - A voter whose repair is logged counts for no such quorum, so two members never rely on each other.
 
 use state::mutants::{self, Mutant};
-
+use state::repair::Cause;
 use state::view::Tables;
 use state::{FormatLevel, MemberId};
 
@@ -96,7 +98,10 @@ impl Repair {
     }
 
     pub(super) fn gives_up_state(&self, log: LogView<'_>) -> bool {
+        let lacks_room = self.stall.has_rejected_snapshot || log.disk_room.is_full;
+        let is_damaged = self.repair_cause(log) == Some(Cause::DataDamaged);
         self.is_stuck(log) && self.kept_by_others(log) > log.applied()
+            || is_damaged && lacks_room && self.has_source(log)
     }
 
     /// Whether nothing that this member may delete would let it catch up.
@@ -109,8 +114,8 @@ impl Repair {
             || self.is_stuck(log) && self.stall.is_hopeless
     }
 
-    /// See [`RepairStatus::has_source`](crate::repair::RepairStatus::has_source).
-    pub(super) fn has_source(&self, log: LogView<'_>) -> bool {
+    /// Whether a leader with its own state has logged the repair, and has a sound quorum.
+    fn has_source(&self, log: LogView<'_>) -> bool {
         let Some(leader) = log.leader() else { return false };
         let verdict = self.peers.get(&leader).and_then(|it| it.received.get());
         // An older leader says only that it has logged the repair.
