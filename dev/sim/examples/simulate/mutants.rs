@@ -15,9 +15,8 @@ use crate::mutant_seeds::MutantSeeds;
 pub(crate) const SEEDS_MAX: u64 = 10_000;
 
 /// The seeds of these are those of the search of startups.
-const OF_STARTUPS: [Mutant; 9] = [
+const OF_STARTUPS: [Mutant; 8] = [
     Mutant::LostLogSetAsideAtOnce,
-    Mutant::RecoveryMixesHistories,
     Mutant::DatalessVoterForgetsMembers,
     Mutant::StandbyDeletesState,
     Mutant::AnyLeaderIsSource,
@@ -26,6 +25,10 @@ const OF_STARTUPS: [Mutant; 9] = [
     Mutant::KeysOfOtherClusterIgnored,
     Mutant::AppliesWithoutRoom,
 ];
+
+/// The fixed orders of faults catch these mutants. The search meets them rarely or never.
+const OF_CASES: [Mutant; 3] =
+    [Mutant::RecoveryMixesHistories, Mutant::RepairStopsQuorum, Mutant::ForcedWithoutData];
 
 /// Searches those with the given names, or all, prints how many seeds each took, and records the last of these seeds. Returns
 /// whether each was found.
@@ -104,7 +107,7 @@ fn count_in_parallel(
 /// Returns the first line of what goes wrong in this seed with the mutant, or why the seed does not catch it.
 fn catch(mutant: Mutant, seed: u64) -> Result<String, String> {
     let is_of_startup = OF_STARTUPS.contains(&mutant);
-    let is_of_cases = matches!(mutant, Mutant::RepairStopsQuorum | Mutant::ForcedWithoutData);
+    let is_of_cases = OF_CASES.contains(&mutant);
     let failure = |mutant| {
         switch_to(mutant);
         let what = if is_of_startup {

@@ -29,6 +29,7 @@ pub fn run_cases(seed: u64) -> Outcome {
         play(seed, 3, empty_members_wait_beside_a_restored_one),
         play(seed, 3, an_unwritable_mount_point_changes_nothing),
         play(seed, 3, lost_log_disks_do_not_end_in_an_empty_store),
+        play(seed, 3, a_recovery_keeps_a_second_bootstrap_apart),
         play(seed, 5, a_new_member_ignores_one_that_was_restored_alone),
     ];
 
@@ -86,18 +87,23 @@ fn a_damaged_leader_waits_for_a_successor(
     site: &mut Site,
     [leader, stateless, other]: Roles,
 ) -> Outcome {
-    site.machines[other].end(Process::Off);
-    site.are_transfers_endless = true;
+    // The repair limit keeps the member without a state from pausing.
+    site.machines[other].wipe();
+    heals_without_recovery(site)?;
+    site.write_some(100)?;
+
     site.volume(stateless).is_rotten = true;
     site.machines[stateless].restart();
     site.pass(10)?;
 
+    site.machines[other].end(Process::Off);
+    site.pass(WAIT_TICKS)?;
+    let term = |site: &Site| site.machines[leader].running().map(|it| it.status.term);
+    let before = term(site);
+
     site.volume(leader).has_damaged_value = true;
-    for _ in 0..WAIT_TICKS {
-        site.pass(1)?;
-        require(site.machines[leader].leads(), "it hands over to a member that cannot serve")?;
-    }
-    Ok(())
+    commits_every_write(site)?;
+    require(term(site) == before, "it hands over to a member that cannot serve")
 }
 
 fn two_damaged_members_are_repaired(site: &mut Site, _: Roles) -> Outcome {
@@ -182,6 +188,27 @@ fn lost_log_disks_do_not_end_in_an_empty_store(site: &mut Site, all: Roles) -> O
 
     site.follow_advice()?;
     require(!site.volume(0).keys.is_empty(), "the store is empty")
+}
+
+fn a_recovery_keeps_a_second_bootstrap_apart(site: &mut Site, _: Roles) -> Outcome {
+    // Both histories begin without term ids, so indexes and terms do not tell them apart.
+    *site = Site::new(3, InitialState::New, site.rng.fork());
+    site.keeps_logs = true;
+    site.create(false)?;
+    site.write_some(40)?;
+    site.create(true)?;
+
+    site.cut_power();
+    site.machines[1].wipe();
+    site.machines[2].wipe();
+    site.pass(WAIT_TICKS)?;
+    site.write_some(3)?;
+
+    site.machines[0].restart();
+    site.pass(WAIT_TICKS)?;
+    site.follow_advice()?;
+    let keys = |at: usize| site.machines[at].running().map(|it| it.keys());
+    require(keys(0) == keys(1), "the members have different keys")
 }
 
 fn a_new_member_ignores_one_that_was_restored_alone(site: &mut Site, _: Roles) -> Outcome {
