@@ -101,7 +101,7 @@ impl Site {
             return;
         };
         let due = match cause {
-            Accepted::OldCopyUnexposed | Accepted::Resumed => self.keys_of_side(own.side),
+            Accepted::OldCopyUnexposed | Accepted::Resumed => self.keys_of_side(own),
             Accepted::Recovered => self.ledger.surveyed.clone(),
             Accepted::Forced | Accepted::Restored | Accepted::MajorityBootstraps => Keys::new(),
         };
@@ -112,13 +112,16 @@ impl Site {
         (volume.side, volume.excuse) = (side, None);
     }
 
-    /// What the running members of a side have.
-    fn keys_of_side(&self, side: SideId) -> Keys {
+    /// What the running members on the side of this one have. Before its first leader, only the
+    /// cluster id tells a restored member from one that has bootstrapped.
+    fn keys_of_side(&self, own: &Volume) -> Keys {
+        let is_on_side =
+            |it: &Volume| it.side == own.side && it.member.cluster == own.member.cluster;
         let members = self
             .machines
             .iter()
             .enumerate()
-            .filter(|(at, it)| it.slot == *at && it.active().is_some_and(|it| it.side == side));
+            .filter(|(at, it)| it.slot == *at && it.active().is_some_and(is_on_side));
         members.filter_map(|(_, it)| it.running()).flat_map(|it| it.keys()).collect()
     }
 
@@ -126,7 +129,7 @@ impl Site {
     pub(super) fn note_survey(&mut self, source: usize) {
         self.volume(source).excuse = Some(Accepted::Recovered);
         self.ledger.surveyed =
-            self.keys_of_side(self.machines[source].active().expect("it has responded").side);
+            self.keys_of_side(self.machines[source].active().expect("it has responded"));
     }
 
     /// A member sets its files aside.
