@@ -86,7 +86,7 @@ fn a_salvage_has_the_last_write_before_the_damage() {
     for engine in engines {
         let mut member = Member::start(&[&format!("--engine={engine}")]);
         for value in ["precious", "rotten", "later", "last"] {
-            assert_eq!(testkit::http1::send(member.client_port, "PUT /kv/a", "", value).0, 204);
+            put(&member, value);
         }
         member.kill();
 
@@ -102,6 +102,88 @@ fn a_salvage_has_the_last_write_before_the_damage() {
         let (_, text) = offline(&member, "repair --data-dir data saved.db");
         assert!(text.contains("saved revision 2 in"), "{engine}: {text}");
     }
+}
+
+fn put(member: &Member, value: &str) {
+    assert_eq!(testkit::http1::send(member.client_port, "PUT /kv/a", "", value).0, 204);
+}
+
+#[test]
+fn only_a_startup_replaces_the_key() {
+    let keys = tempfile::tempdir().expect("a folder");
+    let flag = |name: &str, bytes: &[&str]| {
+        let lines: Vec<String> = bytes.iter().map(|byte| byte.repeat(32)).collect();
+        std::fs::write(keys.path().join(name), lines.join("\n")).expect("write");
+        format!("--encryption-key-file={}", keys.path().join(name).display())
+    };
+    let old = flag("old", &["01"]);
+    let both = flag("both", &["02", "01"]);
+    let mut member = Member::start(&[&old]);
+    member.stop();
+
+    for command in ["check", "dump-log", "defrag", "repair saved.db"] {
+        let (code, text) = offline(&member, &format!("{command} --data-dir data {both}"));
+        assert_eq!(code, Some(0), "{command}: {text}");
+    }
+
+    for flag in [old, both, flag("new", &["02"])] {
+        member.set_flags(&[&flag]).serve();
+        member.stop();
+    }
+}
+
+#[test]
+fn the_salvage_of_a_copy_does_not_read_the_log_of_the_original() {
+    let mut member = Member::start(&["--wal-dir=wal"]);
+    put(&member, "copied");
+    member.stop();
+    let copied =
+        Command::new("cp").args(["-a", "data", "copy"]).current_dir(member.folder()).status();
+    assert!(copied.expect("it runs").success());
+    member.serve();
+    put(&member, "later");
+
+    let (_, text) = offline(&member, "repair --data-dir copy saved.db");
+    assert!(text.contains("may be missing.\nsaved revision 2 in"), "{text}");
+    let (code, text) = offline(&member, "check --data-dir copy");
+    assert!(code == Some(1) && text.contains("is a copy of"), "{text}");
+}
+
+#[test]
+fn a_wrong_id_in_the_manifest_does_not_prevent_a_salvage() {
+    let mut member = Member::start(&[]);
+    put(&member, "precious");
+    member.stop();
+
+    let path = member.data_dir().join(testkit::files::MANIFEST);
+    let text = std::fs::read(&path).expect("read");
+    let mut manifest: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+    manifest["member"] = "0000000000000007".into();
+    std::fs::write(path, manifest.to_string()).expect("write");
+
+    let (_, text) = offline(&member, "repair --data-dir data saved.db");
+    assert!(text.starts_with("saved revision 2 in"), "{text}");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn an_engine_that_an_older_release_has_moved_away_is_used_again() {
+    let mut member = Member::start(&["--engine=rocksdb"]);
+    put(&member, "precious");
+    member.stop();
+    // This startup lets the log begin after the saved state.
+    member.serve();
+    member.stop();
+
+    let engine = member.data_dir().join(testkit::files::ROCKSDB);
+    std::fs::rename(&engine, engine.with_extension("damaged")).expect("rename");
+    std::fs::create_dir(&engine).expect("create");
+
+    let (_, text) = offline(&member, "repair --data-dir data saved.db");
+    assert!(text.starts_with("saved revision 2 in"), "{text}");
+    member.serve();
+    assert_eq!(testkit::http1::get(member.client_port, "/kv/a").1, "precious");
+    assert!(!engine.with_extension("damaged").exists());
 }
 
 #[test]

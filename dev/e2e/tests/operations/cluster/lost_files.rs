@@ -214,6 +214,46 @@ fn old_files_that_are_behind_make_room_for_the_new_log() {
 }
 
 #[test]
+fn a_process_without_room_for_a_log_does_not_take_the_vote_of_its_member() {
+    let Some(disk) = SmallDisk::mount(64 << 10, 0) else { return };
+    let mut cluster = with_data(Settings::quick());
+    let member = cluster.member(3);
+    member.stop();
+
+    let volume = member.folder().join("unmounted");
+    fs::rename(member.data_dir(), &volume).expect("rename");
+    std::os::unix::fs::symlink(disk.path(), member.data_dir()).expect("link");
+    member.spawn();
+    member.wait_for_line("it cannot begin a new log");
+    member.kill();
+    fs::remove_file(member.data_dir()).expect("unlink");
+    fs::rename(&volume, member.data_dir()).expect("rename");
+
+    cluster.member(2).kill();
+    cluster.start_again(&[3]);
+    has_data(&cluster, 3);
+}
+
+#[test]
+fn files_that_are_set_aside_keep_the_recorded_end_of_their_log() {
+    let mut cluster = with_data(Settings::quick());
+    let member = cluster.member(3);
+    member.stop();
+
+    let files = fs::read_dir(member.data_dir().join(LOG)).expect("the log");
+    let files = files.map(|file| file.expect("a file").path());
+    let newest = files.filter(|file| file.extension().is_some_and(|it| it == "wal")).max();
+    let file = fs::File::options().write(true).open(newest.expect("a segment")).expect("open");
+    file.set_len(1000).expect("shorten");
+    member.serve();
+
+    let mut check = Command::new(metastore());
+    check.args(["check", "--data-dir"]).arg(member.data_dir().join(SET_ASIDE));
+    let output = check.output().expect("it runs");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the log is cut off"), "{output:?}");
+}
+
+#[test]
 fn a_member_with_a_damaged_state_and_a_sound_log_is_part_of_the_quorum_that_repairs_it() {
     let filler: &str = "x".repeat(256 << 10).leak();
     let memory = (3, SNAPSHOTS, "snap");

@@ -198,15 +198,9 @@ impl Site {
             self.machines[at].running().expect("it runs").consensus.repair_status(),
         );
         self.machines[at].has_asked_for_room |= status.wait == Some(Wait::Room);
-        let volume = self.volume(at);
-        let is_urgent =
-            room != Room::Plenty && matches!(status.wait, Some(Wait::CatchUp | Wait::Room));
-        if let Some(keys) = volume.old_keys.take_if(|_| is_urgent && status.has_source) {
-            volume.is_rotten = false;
-            self.check_deletion(at, &keys)?;
-        }
         if status.gives_up_state && room == Room::OneState {
-            let keys = self.volume(at).keys.clone();
+            let Volume { keys, old_keys, .. } = self.volume(at);
+            let keys = old_keys.as_ref().unwrap_or(keys).clone();
             self.check_deletion(at, &keys)?;
             self.volume(at).files.is_giving_up_state = true;
             self.machines[at].restart();

@@ -210,8 +210,10 @@ impl Site {
     }
 
     fn give_up_state(&mut self, at: usize) {
-        let Volume { member, files, keys, .. } = self.volume(at);
+        let Volume { member, files, keys, old_keys, is_rotten, has_damaged_value, .. } =
+            self.volume(at);
         keys.clear();
+        (*old_keys, *is_rotten, *has_damaged_value) = (None, false, false);
         member.drop_state();
         (member.lost, files.is_giving_up_state) =
             (Some((files.peers.clone(), Cause::NoRoom)), false);
