@@ -12,7 +12,7 @@ use state::members::Member;
 use state::recovery::Recovery;
 use state::repair::Cause;
 use state::view::Reader;
-use state::{LogIndex, MemberId, Revision, Term};
+use state::{EntryId, LogIndex, MemberId, Revision, Term};
 
 use crate::repair::{RepairStatus, Wait};
 use crate::roster::ClusterReport;
@@ -99,6 +99,12 @@ pub fn has_bootstrapped_again(status: &RepairStatus, data: &Reader) -> bool {
     status.cause == Some(Cause::Outdated)
         && (never_had_peers || status.wait == Some(Wait::Unproved))
         && has_no_writes(data)
+}
+
+/// Whether a log that ends at `last` has never had a leader or a restored state. A bootstrap writes
+/// one entry in term 1 for each member, and a restore only the first.
+pub fn is_untouched_bootstrap(last: EntryId) -> bool {
+    last.term == Term(1) && last.index.0 > 1
 }
 
 /// Whether no key and no user was ever written, and there is no lease and no keyspace.

@@ -19,9 +19,10 @@ use std::collections::BTreeMap;
 
 use state::mutants::{self, Mutant};
 use state::recovery::Recovery;
-use state::{MemberId, Term};
+use state::{EntryId, LogIndex, MemberId, Term};
 
 use crate::history::{Relation, compare};
+use crate::identity::is_untouched_bootstrap;
 pub use position::{Contact, Fork, Position, Stage};
 pub(crate) use procedure::Limits;
 pub use procedure::{Failed, Procedure, Step, plan_id};
@@ -88,6 +89,9 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
         .filter(|it| source.voters.contains(&it.member) && !it.is_fenced);
     if has_quorum(source, candidates.map(|it| (it.last_term(), it.last)).max(), positions) {
         return Err(NotRecoverable::QuorumReachable);
+    }
+    if is_untouched_bootstrap(EntryId { index: LogIndex(source.last), term: source.last_term() }) {
+        return Err(NotRecoverable::NoData);
     }
     if source.is_installing {
         return Err(NotRecoverable::Installing(MemberId(source.member)));

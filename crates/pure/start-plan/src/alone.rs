@@ -6,18 +6,15 @@ use std::collections::BTreeSet;
 use state::members::Member;
 use state::mutants::{self, Mutant};
 use state::terms::TermId;
-use state::{ClusterId, MemberId, Term};
+use state::{ClusterId, MemberId};
 
 use super::{Ask, Decision, Files, Inputs, Purpose, Reason, Replayed, Round, Step, Warning};
 use replication::history::{Applied, Relation, compare};
+use replication::identity::is_untouched_bootstrap;
 use replication::places::{MemberResponse, Response};
 
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files, replayed: &Replayed) -> Decision {
-    // A bootstrap writes one entry in term 1 for each member, and a restore only the first.
-    if replayed.last.term == Term(1)
-        && replayed.last.index.0 > 1
-        && !mutants::is(Mutant::ForcedWithoutData)
-    {
+    if is_untouched_bootstrap(replayed.last) && !mutants::is(Mutant::ForcedWithoutData) {
         return Err(Reason::NothingToForce);
     }
 

@@ -39,6 +39,12 @@ fn a_cluster_that_has_or_can_elect_a_leader_is_not_recovered() {
 }
 
 #[test]
+fn a_member_that_has_only_bootstrapped_is_no_source() {
+    assert_eq!(source_of(&[standby(7, &[1, 1, 1], 3)]), Err(NotRecoverable::NoData));
+    assert_eq!(source_of(&[standby(7, &[1, 1, 1, 2], 3)]), Ok(7));
+}
+
+#[test]
 fn members_that_leave_or_have_another_history_do_not_survive() {
     let later = Term::first_of_lineage(1).0;
     let leaving = Position { is_leaving: true, ..standby(3, &[1, later, later], 2) };

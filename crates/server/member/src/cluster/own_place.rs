@@ -84,8 +84,8 @@ async fn until_undisputed_by(handle: &MemberHandle, asker: &Asker<'_>, url: &Str
         if !has_objected {
             tracing::error!(
                 "this member does not serve, because {url} runs another cluster, which has a place for this process. To join that \
-                 cluster, stop this process, move its data directory away or delete its volume, and start it again. To keep this \
-                 data instead, stop that cluster, and restart this process"
+                 cluster, check that it has a leader with the data. Then stop this process, move its data directory away or \
+                 delete its volume, and start it again. To keep this data instead, stop that cluster, and restart this process"
             );
         }
         has_objected = true;
