@@ -79,7 +79,7 @@ fn connected<const COUNT: usize>(positions: [Position; COUNT]) -> [Position; COU
 #[test]
 fn what_one_survivor_reaches_can_veto() {
     let with = |contacts: &[Contact]| {
-        let mut positions = connected([standby(1, &[1, 1], 1), standby(2, &[1], 1)]);
+        let mut positions = connected([standby(1, &[1, 2], 1), standby(2, &[1], 1)]);
         positions[1].contacts.extend(contacts);
         source_of(&positions)
     };
@@ -98,7 +98,7 @@ fn what_one_survivor_reaches_can_veto() {
 
 #[test]
 fn survivors_must_reach_their_source_and_share_its_history() {
-    let mut positions = connected([standby(1, &[1, 1], 1), standby(2, &[1], 1)]);
+    let mut positions = connected([standby(1, &[1, 2], 1), standby(2, &[1], 1)]);
     positions[1].contacts.clear();
     assert_eq!(source_of(&positions), Err(NotRecoverable::Unreachable(MemberId(2), MemberId(1))));
     positions[0].other_histories = vec![2];
@@ -117,7 +117,7 @@ fn fenced_members_survive_but_are_no_quorum() {
 
 #[test]
 fn voters_that_lack_a_committed_entry_are_no_quorum() {
-    let positions = [standby(7, &[1], 1), standby(8, &[1], 1), standby(1, &[1, 1], 2)];
+    let positions = [standby(7, &[1], 1), standby(8, &[1], 1), standby(1, &[1, 2], 2)];
     assert_eq!(source_of(&positions), Ok(1));
 }
 
@@ -134,14 +134,14 @@ fn an_unconfirmed_recovery_is_continued_unless_the_cluster_has_gone_on() {
     let survivors = |other| plan(&connected([begun(1), other])).expect("a plan").survivors;
     assert_eq!(survivors(begun(2)), [(1, 2), (2, 2)].into());
     assert_eq!(survivors(standby(2, &[1], 1)), [(1, 2), (2, 1)].into());
-    assert_eq!(survivors(standby(2, &[1, 1, 1], 3)), [(2, 3)].into());
+    assert_eq!(survivors(standby(2, &[1, 2, 2], 3)), [(2, 3)].into());
     let returned = connected([begun(1), standby(7, &[1], 1), standby(8, &[1], 1)]);
     assert_eq!(source_of(&returned), Err(NotRecoverable::QuorumReachable));
 }
 
 #[test]
 fn the_procedure_reports_only_what_it_knows() {
-    let positions = connected([standby(1, &[1, 1], 1), standby(2, &[1], 1)]);
+    let positions = connected([standby(1, &[1, 2], 1), standby(2, &[1], 1)]);
     let recovery = plan(&positions).expect("a plan");
     let at = |stage: Stage| {
         positions.clone().map(|it| Position {
