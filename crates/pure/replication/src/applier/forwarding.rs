@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use state::{ClusterTime, MemberId, RequestId};
+use state::{ClusterTime, LeaseId, MemberId, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::limits::QUERY_RETRY_MS;
@@ -119,13 +119,20 @@ impl Applier {
         }
         // Nobody waits for a repeated reply.
         let Some(AskedQuery { query, .. }) = self.forwarded.asked.remove(&request) else { return };
-        let reply = match (query.unwrapped(), reply) {
-            // This member may have confirmed a revocation that the leader has not applied. The caller finds out who is behind.
-            ((id, Query::KeepAlive(lease)), QueryReply::KeepAlive(ttl_s)) => {
-                let own = self.state.keyspace(id).and_then(|it| it.leases().get(*lease));
-                QueryReply::KeepAlive(
-                    ttl_s.filter(|ttl_s| own.is_some_and(|it| it.ttl_s == *ttl_s)),
-                )
+
+        // This member may have confirmed a revocation that the leader has not applied. The caller
+        // finds out who is behind.
+        let (keyspace, query) = query.unwrapped();
+        let has_lease = |lease: LeaseId, ttl_s: i64| {
+            let own = self.state.keyspace(keyspace).and_then(|it| it.leases().get(lease));
+            own.is_some_and(|it| it.ttl_s == ttl_s)
+        };
+        let reply = match (query, reply) {
+            (Query::KeepAlive(lease), QueryReply::KeepAlive(ttl_s)) => {
+                QueryReply::KeepAlive(ttl_s.filter(|ttl_s| has_lease(*lease, *ttl_s)))
+            }
+            (Query::TimeToLive { lease, .. }, QueryReply::TimeToLive(info)) => {
+                QueryReply::TimeToLive(info.filter(|it| has_lease(*lease, it.granted_s)))
             }
             (_, reply) => reply,
         };

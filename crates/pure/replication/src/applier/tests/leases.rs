@@ -248,3 +248,22 @@ fn a_follower_does_not_confirm_a_lease_whose_revocation_it_has_applied() {
     world.turn();
     assert_eq!(world.answer(5), Some(&QueryReply::KeepAlive(None)), "its id is used again");
 }
+
+#[test]
+fn a_follower_reports_no_time_for_a_lease_whose_revocation_it_has_applied() {
+    let mut world = World::new();
+    world.status(false);
+    let revoke = Operation::LeaseRevoke(LeaseRevoke { id: 7 });
+    world.apply(&[(1, grant(7, 60)), (2, grant(8, 60)), (3, revoke)]);
+
+    let info = || Some(LeaseInfo { granted_s: 60, remaining_s: 0, keys: Vec::new() });
+    for (request, lease, expected) in [(4, 7, None), (5, 8, info())] {
+        world.ask(request, Query::TimeToLive { lease: LeaseId(lease), with_keys: false });
+        let reply = QueryReply::TimeToLive(info());
+        let message = ToApplier::Reply { request: RequestId(request), reply };
+        world.inbox.push_back(ApplierInput::Peer { from: OTHER, message });
+        world.turn();
+
+        assert_eq!(world.answer(request), Some(&QueryReply::TimeToLive(expected)));
+    }
+}
