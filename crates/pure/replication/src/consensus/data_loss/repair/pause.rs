@@ -37,9 +37,8 @@ impl Repair {
         let Some(heard) = self.heard_from(member) else { return false };
         let voters = log.voters();
         let can_apply = !heard.evidence.is_fenced && !heard.condition.lacks_data;
-        // One of two voters is always needed, so a person decides.
-        let is_forced = heard.cause() == Some(Cause::Requested) && voters.len() == 2;
-        if !can_apply || is_forced || heard.cause() == Some(Cause::NoRoom) {
+        // A person may accept the pause, and a member without room has stopped anyway.
+        if !can_apply || matches!(heard.cause(), Some(Cause::Requested | Cause::NoRoom)) {
             return false;
         }
 
