@@ -15,6 +15,7 @@ pub const ASKS: &str = "asks the other members";
 /// What an operator does if the members that run do not fit `--initial-cluster`.
 const MUST_FIT: &str =
     "add this member with `metastorectl member add`, and set --initial-cluster to what it prints";
+const MAY_LACK_VOLUME: &str = "If it has run before, first check that its volume is mounted";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
@@ -96,7 +97,7 @@ pub enum Reason {
     )]
     NoResponse,
     /// The text says how the members differ from those in `--initial-cluster`.
-    #[error("error validating peerURLs {0}: {MUST_FIT}")]
+    #[error("error validating peerURLs {0}: {MUST_FIT}. {MAY_LACK_VOLUME}")]
     Misfit(String),
     #[error(
         "incompatible with current running cluster: its members are etcd, and a member of MetaStore cannot join them"
@@ -114,7 +115,8 @@ pub enum Reason {
     )]
     NotAlone,
     #[error(
-        "--force-new-cluster: this member has no data: use a member that has some, or restore a backup"
+        "--force-new-cluster: this member has no data: use a member that has some, or restore a \
+         backup. {MAY_LACK_VOLUME}"
     )]
     NothingToForce,
     #[error(

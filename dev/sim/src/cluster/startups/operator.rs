@@ -138,7 +138,9 @@ impl Site {
 
     fn apply_harmless(&mut self, remedy: Remedy, at: usize) -> Result<bool, Violation> {
         match (remedy, self.leader()?) {
-            (Remedy::Mount | Remedy::MakeWritable, _) if self.machines[at].lacks_mount() => {
+            (Remedy::Mount | Remedy::MakeWritable | Remedy::CorrectSettings, _)
+                if self.machines[at].lacks_mount() =>
+            {
                 self.mount(at)
             }
             (Remedy::AddSpace, _) if self.machines[at].room != Room::Plenty => {
