@@ -208,8 +208,9 @@ impl Cluster {
             && self.newest_repairs().is_some_and(is_registered)
     }
 
+    /// A recovery may have removed a member before it counted as whole again.
     pub(super) fn are_repairs_complete(&self) -> bool {
-        self.volumes.affected.is_empty()
+        !self.present_members().any(|member| self.volumes.affected.contains_key(&member.id))
     }
 
     pub(super) fn may_be_outdated(&self, id: MemberId) -> bool {

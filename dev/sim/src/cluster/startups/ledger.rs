@@ -153,8 +153,9 @@ impl Site {
     /// After a read barrier, which has begun with the ledger `before`.
     pub(super) fn check_read(&mut self, at: usize, before: &Ledger) -> Result<(), Violation> {
         let running = self.machines[at].running().expect("it has passed a barrier");
-        let leader =
-            running.status.leader.and_then(|id| self.machines[self.listener_of(id)?].active());
+        // A leader that removes itself may have stopped since it confirmed the read.
+        let leader = running.status.leader.and_then(|id| self.listener_of(id));
+        let leader = leader.and_then(|at| self.machines[at].volume.as_ref());
         let (keys, side) = (running.keys(), leader.expect("it has confirmed the read").side);
         if let Some(key) = before.sides.get(&side).and_then(|(due, _)| due.difference(&keys).next())
         {
