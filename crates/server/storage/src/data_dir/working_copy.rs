@@ -96,9 +96,9 @@ impl WorkingCopy {
         let home = Location::new(path).database();
         let own = [MANIFEST, DIRECTORY, PEERS, LOG_CREATED, GIVEN_UP, SNAP];
         create_dir(&home)?;
-        for name in names_in(&copy.home)? {
+        for (name, file) in copy.files_of_home()? {
             if own.iter().chain(&marks::ALL).any(|it| *it == name) || is_engine_folder(&name) {
-                copy.add(&copy.home.join(&name), &home.join(&name))?;
+                copy.add(&file, &home.join(&name))?;
             }
         }
 
@@ -119,6 +119,15 @@ impl WorkingCopy {
         })
     }
 
+    /// Includes those that an interrupted move from the flat layout has taken into `member/`.
+    fn files_of_home(&self) -> Result<BTreeMap<String, PathBuf>, FileError> {
+        let new_home = Location::new(&self.home).database();
+        let moved = names_if_any(&new_home)?.into_iter().map(|name| (name, &new_home));
+        let in_place = names_in(&self.home)?.into_iter().map(|name| (name, &self.home));
+
+        Ok(moved.chain(in_place).map(|(name, home)| (name.clone(), home.join(name))).collect())
+    }
+
     fn lock_member(&mut self) -> Result<(), DataDirError> {
         let path = self.home.join(LOCK);
         let lock = self.note_error(File::open(&path).map_err(FileError::new("read", &path)));
@@ -137,7 +146,7 @@ impl WorkingCopy {
             return if self.purpose == CopyPurpose::Check { Err(error) } else { Ok(()) };
         }
 
-        let log = location.log_of(&self.home);
+        let log = self.files_of_home()?.remove(LOG).unwrap_or_else(|| location.log_of(&self.home));
         let log_lock = match lock_linked(&log) {
             Err(error @ DataDirError::InUse { .. }) => return Err(error),
             // Its disk may be lost.

@@ -24,6 +24,7 @@ use testkit::Setup;
 use testkit::client::put;
 use testkit::files::{HOME, LOG, SNAPSHOTS};
 use testkit::finished::run;
+use testkit::programs::metastore;
 
 /// Small files, and a state that is saved after the first megabyte of log.
 const FLAGS: [&str; 2] = ["--log-segment-bytes=1048576", "--snapshot-log-bytes=1048576"];
@@ -79,20 +80,15 @@ async fn compare_with_releases(engine: &str) {
     }
 }
 
-#[test]
-fn the_move_to_the_new_layout_survives_a_kill_at_any_step() {
+#[tokio::test]
+async fn the_move_to_the_new_layout_survives_a_kill_at_any_step() {
     let engine = if cfg!(feature = "rocksdb") { "rocksdb" } else { "memory" };
     let archive = format!("testdata/releases/0.1.0-level2-flat-{engine}.tar.gz");
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
     let folder = tempfile::tempdir().expect("make a directory");
     let (folder, library) = (folder.path(), build_library(folder.path()));
-    let check = |step: usize| {
-        let mut check = Command::new(testkit::programs::metastore());
-        check.args(["check", "--data-dir=data"]).current_dir(folder);
-        check.env("LD_PRELOAD", &library).env("KILL_AT", step.to_string());
-        let finished = run(&mut check, b"").expect("it runs");
-        (finished.code, String::from_utf8_lossy(&finished.stdout).into_owned())
-    };
+    let setup = || Setup::new().folder(folder).flags(FLAGS);
+
     for placing in ["true", "mv data/log elsewhere; ln -s ../elsewhere data/log"] {
         let unpack = || {
             shell(folder, "rm -rf data elsewhere");
@@ -100,17 +96,23 @@ fn the_move_to_the_new_layout_survives_a_kill_at_any_step() {
             shell(folder, &format!("echo mine >data/config; {placing}"));
         };
         unpack();
-        let expected = check(0);
-        assert_eq!(expected.0, Some(0));
-        let is_last = |step: &usize| {
+        let expected = read(&setup().start()).await;
+
+        let mut last = None;
+        for step in 1..100 {
             unpack();
-            check(*step);
+            let doomed = setup().envs([("LD_PRELOAD", &library)]);
+            drop(doomed.envs([("KILL_AT", step.to_string())]).try_start());
             let has_moved = !folder.join("data/MANIFEST").exists();
-            assert_eq!(check(0), expected, "step {step}");
+
+            shell(folder, &format!("'{}' check --data-dir=data", metastore().display()));
+            assert_eq!(read(&setup().start()).await, expected, "step {step}");
             shell(folder, "test \"$(echo $(ls data))\" = 'config member'");
-            has_moved
-        };
-        let last = (1..100).find(is_last);
+            if has_moved {
+                last = Some(step);
+                break;
+            }
+        }
         assert!(last > Some(10), "it has ended before step {last:?}");
     }
 }
