@@ -30,6 +30,12 @@ fn save_and_restore(server_flags: &'static [&'static str], flags: &[&str]) {
     let (offset, _) = frames[frames.len() / 2];
     change(&copy.newest_segment(), |bytes| bytes[offset + 30] ^= 1);
     assert!(matches!(copy.start(), Outcome::Refused(_)));
+
+    let (code, text) = offline(&copy, "repair", flags, &["whole.db"]);
+    assert!(code == 0 && text.contains("read from its copy"), "{text}");
+    assert!(text.contains("saved revision 41 "), "{text}");
+
+    std::fs::remove_dir_all(copy.data().join("member/snap/db/log-copy")).expect("it has a copy");
     let before = contents(&copy.data());
     let (code, text) = offline(&copy, "check", flags, &[]);
     assert!(code == 1 && text.contains(&format!("at byte {offset} is damaged")), "{text}");

@@ -236,7 +236,7 @@ fn a_process_without_room_for_a_log_does_not_take_the_vote_of_its_member() {
 
 #[test]
 fn files_that_are_set_aside_keep_the_recorded_end_of_their_log() {
-    let mut cluster = with_data(Settings::quick());
+    let mut cluster = with_data(Settings::with_syncs());
     let member = cluster.member(3);
     member.stop();
 
