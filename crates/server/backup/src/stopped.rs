@@ -58,7 +58,9 @@ impl StoppedMember {
             let stamp = stamp_of(&folder.0)?;
             let data_dir = match DataDir::open_with(&folder.0, &stamp, master) {
                 // The key may be meant for a new member.
-                Err(DataDirError::NotEncrypted { .. }) if copy.purpose == CopyPurpose::Restore => DataDir::open(&folder.0, &stamp),
+                Err(DataDirError::NotEncrypted { .. }) if copy.purpose == CopyPurpose::Restore => {
+                    DataDir::open(&folder.0, &stamp)
+                }
                 opened => opened,
             }?;
             Ok((config_of(&data_dir)?, Arc::new(data_dir)))

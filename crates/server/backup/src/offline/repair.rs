@@ -144,7 +144,10 @@ fn is_foreign_log(error: &(dyn Error + 'static)) -> bool {
 
 fn may_be_of_manifest(error: &anyhow::Error) -> bool {
     use DataDirError::{File, ManifestDamaged, ManifestLost};
-    matches!(error.downcast_ref(), None | Some(ManifestLost { .. } | ManifestDamaged { .. } | File(_)))
+    matches!(
+        error.downcast_ref(),
+        None | Some(ManifestLost { .. } | ManifestDamaged { .. } | File(_))
+    )
 }
 
 impl Salvage {

@@ -32,8 +32,15 @@ impl SaveMethod for UnusedFiles {
     }
 
     fn discard(&self) {
-        if let Err(error) = self.data_dir.remove_old_rocksdb() {
-            tracing::warn!(%error, "failed to remove replaced data; the next startup tries again");
+        match self.data_dir.remove_old_rocksdb() {
+            Ok(paths) => {
+                for path in paths.iter().map(|path| path.display()) {
+                    tracing::info!(%path, "removed old files, because the cluster has all their data");
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove replaced data; the next startup tries again");
+            }
         }
     }
 

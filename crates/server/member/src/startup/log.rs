@@ -62,10 +62,7 @@ pub fn is_whole(config: &Config, data_dir: &DataDir) -> bool {
 ///
 /// # Errors
 /// It is not.
-pub fn check_recorded(
-    data_dir: &DataDir,
-    log: &CheckedLog<Segments>,
-) -> Result<(), LogStartError> {
+pub fn check_recorded(data_dir: &DataDir, log: &CheckedLog<Segments>) -> Result<(), LogStartError> {
     if data_dir.is_other_log(log.salt()) {
         return Err(LogStartError::Other);
     }

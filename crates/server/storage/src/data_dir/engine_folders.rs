@@ -80,18 +80,21 @@ impl DataDir {
         Ok(self.home.join(format!("{ROCKSDB}-{number:016x}")))
     }
 
-    /// Removes all folders of the engine but the one in use, which is open nowhere else.
+    /// Removes all folders of the engine but the one in use, which is open nowhere else. Returns
+    /// their paths.
     ///
     /// # Errors
     /// One cannot be removed.
-    pub fn remove_old_rocksdb(&self) -> Result<(), FileError> {
+    pub fn remove_old_rocksdb(&self) -> Result<Vec<PathBuf>, FileError> {
         let used = self.rocksdb_folders()?.pop();
         let is_old = |name: &String| is_engine_folder(name) && Some(name) != used.as_ref();
-        for folder in names_in(&self.home)?.into_iter().filter(is_old) {
-            let path = self.home.join(folder);
-            fs::remove_dir_all(&path).map_err(FileError::new("remove", &path))?;
+        let folders = names_in(&self.home)?.into_iter().filter(is_old);
+        let paths: Vec<PathBuf> = folders.map(|folder| self.home.join(folder)).collect();
+
+        for path in &paths {
+            fs::remove_dir_all(path).map_err(FileError::new("remove", path))?;
         }
-        Ok(())
+        Ok(paths)
     }
 
     /// Removes all folders of RocksDB.
@@ -106,7 +109,7 @@ impl DataDir {
             set_aside::rename(&folder, &temporary_name(&folder))?;
             sync_dir(&self.home)?;
         }
-        self.remove_old_rocksdb()
+        self.remove_old_rocksdb().map(drop)
     }
 
     /// The finished folders, oldest first.

@@ -45,7 +45,11 @@ pub(super) struct Content {
 
 impl OwnRecord {
     /// A file that is damaged or lost may have had a fence, so it reads as one.
-    pub(super) fn read(home: &Path, member: MemberId, level: FormatLevel) -> Result<OwnRecord, FileError> {
+    pub(super) fn read(
+        home: &Path,
+        member: MemberId,
+        level: FormatLevel,
+    ) -> Result<OwnRecord, FileError> {
         let peers = peers::read(home);
         let content = match records::read(&home.join(DIRECTORY))? {
             Record::Sound(content) => content,
