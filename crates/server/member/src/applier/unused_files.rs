@@ -14,7 +14,7 @@ use crate::requests::messages::SavedState;
 
 pub(super) struct UnusedFiles {
     pub(super) data_dir: Arc<DataDir>,
-    /// What the engine needs that replaces the files.
+    /// The disk space that the next engine needs.
     pub(super) reserve_bytes: u64,
 }
 
@@ -35,7 +35,12 @@ impl SaveMethod for UnusedFiles {
         match self.data_dir.remove_old_rocksdb() {
             Ok(paths) => {
                 for path in paths.iter().map(|path| path.display()) {
-                    tracing::info!(%path, "removed old files, because the cluster has all their data");
+                    // Users filter for this line by its released target.
+                    tracing::info!(
+                        target: "member::startup::repair::old_files",
+                        %path,
+                        "removed old files, because the cluster has all their data"
+                    );
                 }
             }
             Err(error) => {

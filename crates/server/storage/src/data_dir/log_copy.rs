@@ -42,8 +42,8 @@ const GROWING_SEGMENTS_COUNT: usize = 2;
 /// Copied records leave this many times their size free, because the next saved state needs the room more.
 const FREE_BYTES_PER_COPIED_BYTE: u64 = 2;
 
-/// Records the end of the log and refreshes the copy when the log changes, and
-/// once more when it is dropped.
+/// Records the end of the log and refreshes the copy when the log changes, and once more when it is
+/// dropped.
 #[derive(Debug)]
 pub struct LogCopier {
     changes: Arc<LogChanges>,
