@@ -38,6 +38,7 @@ pub mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use load::SOLE_VOTER_WAIT_MS;
 use std::sync::Arc;
 
 use config::Config;

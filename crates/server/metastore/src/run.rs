@@ -155,14 +155,16 @@ fn record_flight(config: &Config, member: &Running) -> std::io::Result<FlightRec
     let (handle, data_dir) = (member.handle.clone(), Arc::clone(&member.data_dir));
     // Without other inputs, the core thread takes a turn for each heartbeat.
     let stall = config.stall.map(|stall| stall.max(config.raft.election));
+    let may_lead = Instant::now() + Duration::from_millis(member::startup::SOLE_VOTER_WAIT_MS);
     FlightRecorder::start(
         move || data_dir.flight(),
         config.diagnosis.flight_files,
         stall,
         move || {
             let NodeStatus { committed, applied, .. } = handle.status();
-            // A member that waits for a repair has said so, and its commands wait for that too.
-            let commands = if repair::is_waiting(&handle) { 0 } else { handle.pending_proposals() };
+            // Commands wait on purpose during a repair, and until a sole voter may lead.
+            let is_waiting = repair::is_waiting(&handle) || Instant::now() < may_lead;
+            let commands = if is_waiting { 0 } else { handle.pending_proposals() };
             Progress { committed, applied, commands }
         },
     )

@@ -39,7 +39,7 @@ use crate::requests::messages::CoreInput;
 
 /// How long a sole voter waits after its startup before it leads, in milliseconds. If its data directory is older than its cluster,
 /// the other members tell it meanwhile.
-const SOLE_VOTER_WAIT_MS: u64 = 200;
+pub const SOLE_VOTER_WAIT_MS: u64 = 200;
 const _: () = assert!(
     crate::peer::outgoing::PEER_RECONNECT_DOWN_MAX.as_millis() < SOLE_VOTER_WAIT_MS as u128
 );

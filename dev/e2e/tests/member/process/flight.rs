@@ -59,7 +59,8 @@ async fn a_signal_and_a_stall_write_what_the_member_did() {
     member.resume();
     let record = written_record(&member, "stall");
     // On a slow machine, the record may be about another stall.
-    assert!(record.contains(" did not run for ") || record.contains(" stuck "), "{record}");
+    let stalls = [" did not run for ", " stuck ", " none has been applied for "];
+    assert!(stalls.iter().any(|stall| record.contains(stall)), "{record}");
 }
 
 #[tokio::test]
