@@ -277,17 +277,19 @@ impl Applier {
         outputs: &mut dyn ApplierOutputs,
     ) {
         for (id, input) in inputs {
-            let hub = match self.state.keyspace(id) {
-                Some(_) if id.is_default() => &mut self.hub,
-                Some(keyspace) => self.tenants.hub(id, keyspace.revision()),
+            let Some(keyspace) = self.state.keyspace(id) else {
                 // The stream may have been opened just after the others were told of the deletion.
-                None if matches!(input, HubInput::Watch { .. }) => {
+                if matches!(input, HubInput::Watch { .. }) {
                     outputs.emit(ApplierOutput::PermissionsChanged(id));
-                    continue;
                 }
-                None => continue,
+                continue;
             };
-            if let Some((stream, answer)) = hub.handle(input)
+
+            let hub = match id.is_default() {
+                true => &mut self.hub,
+                false => self.tenants.hub(id, keyspace.revision()),
+            };
+            if let Some((stream, answer)) = hub.handle_with_history(input, keyspace.reader())
                 && !outputs.deliver(stream, answer)
             {
                 outputs.mark_lagging(stream, hub.mark_lagging(stream));

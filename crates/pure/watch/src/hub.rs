@@ -22,13 +22,15 @@
 //! deliveries, then calls [`WatchHub::handle`] for each request of a stream. So an answer never contains
 //! a revision older than what the stream has already read.
 //!
-//! What it does not do: it keeps no watchers, filters or bytes, and reads no history.
+//! What it does not do: it keeps no watchers, filters or bytes, and sends no history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::batch::EventBatch;
+use crate::history::History;
 use crate::interest::{Interest, Removed};
+use crate::look_back;
 use crate::quiet::{NeededChanges, QuietSpans, RangeActivity};
 use state::mutants::{self, Mutant};
 use state::outcome::Event;
@@ -49,6 +51,8 @@ pub enum HubInput {
     Watch {
         stream: StreamId,
         range: KeyRange,
+        /// The first revision after the creation of the watcher.
+        from: Revision,
         /// Comes back in the answer.
         request_id: HubRequestId,
     },
@@ -296,10 +300,29 @@ impl WatchHub {
         messages
     }
 
+    /// [`WatchHub::handle`], which also notes if a new watcher has missed nothing on its way here.
+    pub fn handle_with_history(
+        &mut self,
+        input: HubInput,
+        history: &dyn History,
+    ) -> Option<(StreamId, StreamInput)> {
+        let HubInput::Watch { range, from, .. } = &input else { return self.handle(input) };
+        let range = range.clone();
+        let missed = *from..=self.revision;
+        let answer = self.handle(input);
+
+        if !missed.is_empty()
+            && let Some(activity) = self.interest.value_mut(&range)
+        {
+            activity.extend_back(*missed.start(), || look_back::is_quiet(history, &range, missed));
+        }
+        answer
+    }
+
     /// Handles a request of a stream; the answer, if any, goes into that stream's queue.
     pub fn handle(&mut self, input: HubInput) -> Option<(StreamId, StreamInput)> {
         match input {
-            HubInput::Watch { stream, range, request_id } => {
+            HubInput::Watch { stream, range, request_id, .. } => {
                 let slot = self.open(stream);
                 if self.interest.add(&range, slot, RangeActivity::new(self.revision.next())) {
                     self.streams[slot as usize].ranges += 1;
@@ -413,7 +436,12 @@ mod tests {
     fn watch(hub: &mut WatchHub, stream: StreamId, key: &str, end: &str) -> StreamInput {
         let range =
             KeyRange::from_request(Bytes::from(key.to_owned()), Bytes::from(end.to_owned()));
-        let answer = hub.handle(HubInput::Watch { stream, range, request_id: HubRequestId(9) });
+        let answer = hub.handle(HubInput::Watch {
+            stream,
+            range,
+            from: Revision::MAX,
+            request_id: HubRequestId(9),
+        });
         let (to, answer) = answer.expect("an answer");
         assert_eq!(to, stream);
         answer
@@ -455,7 +483,12 @@ mod tests {
         assert!(matches!(lagged, StreamInput::Lagged { through: Revision(5) }), "{lagged:?}");
         assert_eq!(notified(&mut hub, &["a"]), []);
         let range = KeyRange::single("b");
-        let watch = HubInput::Watch { stream: ONE, range, request_id: HubRequestId(10) };
+        let watch = HubInput::Watch {
+            stream: ONE,
+            range,
+            from: Revision::MAX,
+            request_id: HubRequestId(10),
+        };
         assert!(hub.handle(watch).is_none(), "its queue is full");
         let answer = hub.handle(HubInput::Rejoin { stream: ONE, request_id: HubRequestId(11) });
         assert!(matches!(

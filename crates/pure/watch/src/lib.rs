@@ -22,7 +22,7 @@
 //! let mut hub = WatchHub::new(Revision(1));
 //! let (stream, request_id) = (StreamId(7), HubRequestId(1));
 //! let range = state::KeyRange::single("a");
-//! let answer = hub.handle(HubInput::Watch { stream, range, request_id });
+//! let answer = hub.handle(HubInput::Watch { stream, range, from: Revision(2), request_id });
 //! // From now on the stream gets the changes of "a" after revision 1.
 //! let Some((to, StreamInput::Reached { revision, .. })) = answer else { panic!() };
 //! assert_eq!((to, revision), (stream, Revision(1)));
@@ -48,6 +48,7 @@ mod history;
 mod hub;
 mod interest;
 mod large_response;
+mod look_back;
 mod outbox;
 mod quiet;
 mod range_tree;

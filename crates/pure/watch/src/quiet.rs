@@ -48,6 +48,13 @@ impl RangeActivity {
         RangeActivity { watched_from, spans: None }
     }
 
+    /// Counts the range as watched from an earlier revision, if it has been quiet since then.
+    pub(crate) fn extend_back(&mut self, from: Revision, is_quiet: impl FnOnce() -> bool) {
+        if from < self.watched_from && self.spans.is_none() && is_quiet() {
+            self.watched_from = from;
+        }
+    }
+
     pub(crate) fn record(&mut self, changed: Range<Revision>, is_put: bool, compacted: Revision) {
         let from = self.watched_from;
         let spans = self.spans.get_or_insert_with(|| {

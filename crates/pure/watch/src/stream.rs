@@ -49,6 +49,7 @@ use std::collections::VecDeque;
 use crate::encode::{Control, Sender};
 use crate::history::History;
 use crate::hub::{HubInput, HubRequestId, StreamId, StreamInput};
+use crate::look_back::is_quiet_in_index;
 use crate::outbox::Outbox;
 use crate::request::{
     NO_WATCH_ID, REASON_COMPACTED, REASON_DUPLICATE_ID, REASON_EMPTY_RANGE, ReadPermission,
@@ -234,10 +235,15 @@ impl WatchStream {
             start if mutants::is(Mutant::WatchIgnoresStart) => revision.next().min(Revision(start)),
             start => Revision(start),
         };
+        let from = revision.next();
+        let has_missed_nothing =
+            next < from && is_quiet_in_index(history, &range, next..=revision) == Some(true);
+        let next = if has_missed_nothing { from } else { next };
+
         let request_id = self.next_request_id();
         let slot = self.watchers.insert(Watcher::new(create, id, revision, next, request_id));
         self.awaiting.push_back(AwaitedWatcher { request_id, slot });
-        self.to_hub.push(HubInput::Watch { stream: self.config.stream, range, request_id });
+        self.to_hub.push(HubInput::Watch { stream: self.config.stream, range, from, request_id });
         Ok(CreatedWatcher { watch_id: id, revision })
     }
 

@@ -229,7 +229,12 @@ impl World {
 
     fn watch(&mut self) {
         let range = KeyRange::from_request(Bytes::from_static(b"a"), Bytes::new());
-        let watch = HubInput::Watch { stream: STREAM, range, request_id: HubRequestId(1) };
+        let watch = HubInput::Watch {
+            stream: STREAM,
+            range,
+            from: state::Revision::MAX,
+            request_id: HubRequestId(1),
+        };
         self.inbox.push_back(ApplierInput::Watch(KeyspaceId::DEFAULT, watch));
         self.turn();
         self.outputs.said.clear();

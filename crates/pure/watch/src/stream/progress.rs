@@ -122,6 +122,24 @@ impl WatchStream {
         }
     }
 
+    /// Notifies every live watcher, even one that has not asked for it. A client resumes after the
+    /// last revision that it has heard of, which for a quiet watcher may long be compacted.
+    pub fn notify_all(&mut self) {
+        for (_, watcher) in self.watchers.iter_mut() {
+            watcher.active = false;
+            watcher.due = watcher.is_live();
+        }
+
+        if self.watchers.live_count() > 0 {
+            self.ask_hub();
+        }
+    }
+
+    /// Whether notifications wait for the hub, or for room in the outbox.
+    pub fn owes_progress(&self) -> bool {
+        self.progress.asked.is_some() || matches!(self.job, Some(Job::Progress { .. }))
+    }
+
     /// The hub has answered a request, maybe the one for progress.
     pub(crate) fn answer_progress(&mut self, request_id: HubRequestId, revision: Revision) {
         if self.progress.asked != Some(request_id) {

@@ -88,6 +88,33 @@ fn a_quiet_watcher_survives_a_compaction_while_its_stream_asks_to_rejoin() {
 }
 
 #[test]
+fn a_new_watcher_beside_a_replay_is_canceled_only_if_it_has_lost_a_change() {
+    let mut watching = Watching::new(None);
+    for number in 0..300 {
+        watching.put(&[&format!("wide/{number}")], 1);
+    }
+    watching.put(&["busy"], 20);
+
+    let start_revision = watching.world.store.revision.0 - 5;
+    watching.watch(WatchCreate { start_revision: 1, ..watcher("busy") });
+    watching.watch(watcher("quiet"));
+    watching.watch(WatchCreate { start_revision, ..watcher("resumed") });
+    watching.watch(WatchCreate { range_end: "wide0".into(), ..watcher("wide/") });
+    watching.watch(watcher("written"));
+    watching.watch(WatchCreate { range_end: "x".into(), ..watcher("w") });
+
+    watching.put(&["busy", "written"], 1);
+    for _ in 0..6 {
+        watching.world.handle_hub_input(0);
+    }
+    watching.put(&["busy"], 2);
+    watching.compact();
+    watching.put(&["quiet", "resumed", "wide/0"], 1);
+
+    assert_eq!(watching.canceled(), [0, 4, 5]);
+}
+
+#[test]
 fn a_start_below_the_compaction_is_canceled_although_the_key_is_known_to_be_quiet() {
     let mut watching = Watching::new(None);
     watching.watch(watcher("a"));

@@ -430,7 +430,7 @@ impl World {
     pub fn handle_hub_input(&mut self, connection: usize) {
         self.publish();
         let Some(input) = self.connections[connection].inbox.pop_front() else { return };
-        if let Some((stream, answer)) = self.hub.handle(input) {
+        if let Some((stream, answer)) = self.hub.handle_with_history(input, &self.store) {
             self.enqueue(stream, answer);
         }
     }

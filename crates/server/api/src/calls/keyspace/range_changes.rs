@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use member::requests::watch_queue::{QueueItem, WatchQueue};
-use state::KeyRange;
+use state::{KeyRange, Revision};
 use watch::{HubInput, HubRequestId, StreamInput};
 
 use crate::access::subscription::HubSubscription;
@@ -23,7 +23,7 @@ impl RangeChanges {
         let queue = Arc::new(WatchQueue::of_current_thread());
         let hub = api.open_watch(Arc::clone(&queue))?;
         let (stream, request_id) = (hub.stream(), HubRequestId(1));
-        hub.send(HubInput::Watch { stream, range, request_id })?;
+        hub.send(HubInput::Watch { stream, range, from: Revision::MAX, request_id })?;
         Ok(RangeChanges { queue, hub, request_id })
     }
 
