@@ -195,7 +195,8 @@
 # Longest wait for the response of S3 to a request, and for each further part of that response.
 #backup-request-timeout: "1m0s"
 
-# Time for which a failed request to S3 is retried, at most ten times. After that, the backup fails.
+# Time for which a failed request to S3 is retried, from its first failure. After that, the backup
+# fails.
 #backup-retry-timeout: "1m0s"
 
 # Time after a failed full backup before the next attempt, which reads all data again.
@@ -226,7 +227,7 @@
 
 # Time that requests and streams may continue after --max-connection-age. The member then closes the
 # connection, even during a snapshot. 0s means no limit.
-#max-connection-age-grace: "1m0s"
+#max-connection-age-grace: "0s"
 
 # Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served.
 #max-requests-per-second: 2000000

@@ -27,7 +27,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
 use crate::shares::CONNECTION_BYTES;
 use crate::{Admission, Budget, Client, Clients, Reservation, TenantAccount};
@@ -232,7 +231,7 @@ impl ConnectionSlot {
     pub async fn until_opened<T>(
         &self,
         opening: impl Future<Output = Option<T>>,
-        draining: &CancellationToken,
+        stopped: impl Future<Output = ()>,
     ) -> Option<T> {
         let close_unopened = &self.endpoint.close_unopened;
         // Uses up a notification from before this connection, which would close it at once.
@@ -244,7 +243,7 @@ impl ConnectionSlot {
             biased;
             opened = opening => opened,
             () = closing => None,
-            () = draining.cancelled() => None,
+            () = stopped => None,
             () = tokio::time::sleep(OPENING_TIMEOUT) => None,
         }
     }
@@ -264,6 +263,8 @@ mod tests {
     use tokio::time::{Instant, timeout};
 
     use state::memory_room::MemoryRoom;
+
+    use tokio_util::sync::CancellationToken;
 
     use super::*;
 
@@ -377,9 +378,9 @@ mod tests {
     async fn a_silent_connection_is_closed_after_a_while() {
         let slot = endpoint(1).1.take().await;
         let draining = CancellationToken::new();
-        assert_eq!(slot.until_opened(ready(Some(())), &draining).await, Some(()));
+        assert_eq!(slot.until_opened(ready(Some(())), draining.cancelled()).await, Some(()));
         let begun = Instant::now();
-        assert_eq!(slot.until_opened(pending::<Option<()>>(), &draining).await, None);
+        assert_eq!(slot.until_opened(pending::<Option<()>>(), draining.cancelled()).await, None);
         assert_eq!(begun.elapsed(), OPENING_TIMEOUT);
     }
 
@@ -392,7 +393,7 @@ mod tests {
             Some(())
         };
         let served = async {
-            assert_eq!(first.until_opened(opening, &draining).await, Some(()));
+            assert_eq!(first.until_opened(opening, draining.cancelled()).await, Some(()));
             drop(first);
         };
         let ((), second) = tokio::join!(served, async {
@@ -403,7 +404,7 @@ mod tests {
             tokio::task::yield_now().await;
             Some(())
         };
-        assert_eq!(second.until_opened(opening, &draining).await, Some(()));
+        assert_eq!(second.until_opened(opening, draining.cancelled()).await, Some(()));
     }
 
     #[tokio::test(start_paused = true)]
@@ -436,7 +437,7 @@ mod tests {
         for _ in 0..2 {
             let slot = slots.take().await;
             silent.push(tokio::spawn(async move {
-                slot.until_opened(pending::<Option<()>>(), &CancellationToken::new()).await
+                slot.until_opened(pending::<Option<()>>(), pending()).await
             }));
             tokio::task::yield_now().await;
         }

@@ -3,6 +3,7 @@
 //! The connection creates a [`Caller`] for each request, from the headers. Authorization finds the user with it, and the
 //! audit log and the log of slow requests name its address.
 
+pub(crate) mod credential;
 pub(crate) mod token;
 
 use std::fmt;
@@ -15,16 +16,17 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use prost::Message as _;
 use state::KeyspaceId;
-use state::command::Principal;
 use state::command::client_info::ClientInfo;
 use telemetry::stages::RequestTimes;
 use telemetry::trace_context::TraceContext;
 use telemetry::traces::SpanId;
+use tokio::time::Instant;
 
 use crate::accounting::{self, Accounts, ConnectionAccounts, RequestAccount};
 use crate::header_names;
 use crate::limits::login_queue::ConnectionLogins;
 use crate::limits::memory_budget::MemoryBudget;
+use credential::Identity;
 use token::{FirstToken, Token};
 
 /// Cheap to clone and to move: what few requests have is boxed.
@@ -48,7 +50,7 @@ pub struct Caller {
     /// What happens to the request on its way, for its response and for the log of slow requests.
     pub notes: RequestNotes,
     /// The user, if it was identified before a long wait. The token may expire during the wait.
-    pub identified: Option<Box<Principal>>,
+    pub identified: Option<Box<Identity>>,
     /// Whether its commands wait for their outcome beyond the request timeout, because they take long or may have to be undone.
     pub awaits_late_outcome: bool,
     /// There is no quorum, and the caller accepts what this member has: keys, users and keyspaces may be old.
@@ -149,6 +151,8 @@ pub struct Connection {
     /// `None`.
     pub certificate: Option<String>,
     pub way_in: WayIn,
+    /// The end of `--max-connection-age-grace`, shortly after which the member closes it.
+    pub(crate) deadline: Option<Instant>,
     /// It has come to the peer port, with a certificate that members accept of each other.
     pub(super) has_peer_certificate: bool,
     /// The member has known all keyspaces that existed when the connection was opened.
@@ -198,6 +202,7 @@ impl Connection {
             remote_address,
             certificate,
             way_in: WayIn::default(),
+            deadline: None,
             has_peer_certificate: false,
             is_route_confirmed: false.into(),
             slot: Weak::new(),
@@ -212,6 +217,10 @@ impl Connection {
 
     pub fn with_way_in(self, way_in: WayIn) -> Connection {
         Connection { way_in, ..self }
+    }
+
+    pub fn with_deadline(self, deadline: Option<Instant>) -> Connection {
+        Connection { deadline, ..self }
     }
 
     pub fn with_slot(self, slot: &Arc<ConnectionSlot>) -> Connection {

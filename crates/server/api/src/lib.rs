@@ -52,6 +52,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use access::authorize::AuthState;
 pub use caller::Caller;
+pub use caller::credential::Identity;
 pub use caller::token::Token;
 pub use calls::cluster::gauges::{Gauge, GaugeValue, gauges_while_waiting};
 pub use calls::cluster::keyspaces::KeyspaceError;

@@ -37,7 +37,7 @@ use axum::routing::{MethodFilter, any, on};
 use config::ETCD_VERSION;
 use http::header::{self, HeaderName};
 use http::uri::Authority;
-use http::{HeaderValue, Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode, Uri};
 use member::handle::MemberHandle;
 use member::status::MEMBER_VERSION;
 
@@ -50,6 +50,7 @@ use keyspace_api::RoutedApi;
 
 mod answer;
 mod boxed_handler;
+mod clean_path;
 mod gateway;
 mod health;
 mod keyspace_api;
@@ -172,8 +173,9 @@ pub fn nothing() -> Router {
     Router::new().fallback(boxed(not_found))
 }
 
-async fn not_found() -> Response {
-    error(StatusCode::NOT_FOUND, "404 page not found\n")
+async fn not_found(uri: Uri) -> Response {
+    clean_path::redirect(&uri)
+        .unwrap_or_else(|| error(StatusCode::NOT_FOUND, "404 page not found\n"))
 }
 
 /// A route for `GET` only. Other methods, also `HEAD`, are refused.

@@ -45,6 +45,7 @@ mod connection;
 mod frames;
 mod opening;
 mod pings;
+mod protocol;
 mod request_headers;
 mod requests;
 mod socket;
@@ -143,7 +144,7 @@ impl ListenSettings {
             connections: admission.shares.connection_counts(config),
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
             holds_grpc_clients: false,
-            stream_window_bytes: connection::STREAM_WINDOW_BYTES,
+            stream_window_bytes: protocol::STREAM_WINDOW_BYTES,
         }
     }
 

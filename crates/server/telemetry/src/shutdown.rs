@@ -19,6 +19,15 @@ impl Shutdown {
         let aborted = parent.child_token();
         Shutdown { draining: aborted.child_token(), closed: aborted.child_token(), aborted }
     }
+
+    /// A shutdown that follows this one, and can also drain and close by itself.
+    pub fn child(&self) -> Shutdown {
+        Shutdown {
+            draining: self.draining.child_token(),
+            closed: self.closed.child_token(),
+            aborted: self.aborted.clone(),
+        }
+    }
 }
 
 impl Default for Shutdown {

@@ -22,6 +22,7 @@ use state::command::{Operation, Principal, User};
 use state::view::Published;
 
 use super::permissions::LongWait;
+use crate::caller::credential::{Credential, Identity};
 use crate::{Caller, EtcdError, KeyspaceApi, Result, Token};
 
 /// A token in use is renewed after this part of its lifetime, so that the log gets few commands.
@@ -55,6 +56,42 @@ impl KeyspaceApi {
         })
     }
 
+    /// Adds the credential by which `caller` has just been identified as `principal`.
+    pub(crate) fn identity(&self, caller: &Caller, principal: Principal) -> Identity {
+        let password =
+            |published: &Published, user| Credential::password(&published.tables.auth, user);
+        let credential = match (&caller.identified, &principal) {
+            (Some(earlier), _) => earlier.credential,
+            (None, Principal::Member | Principal::Client(None)) => None,
+            (None, _) if caller.token.is_none() => Some(Credential::Certificate),
+            (None, Principal::Client(Some(user))) => self.store.inspect(|it| password(it, user)),
+            (None, Principal::Host(user)) => self.store.inspect_cluster(|it| password(it, user)),
+        };
+
+        Identity { principal, credential }
+    }
+
+    /// Identifies a client again after the users or roles in `auth` have changed.
+    ///
+    /// # Errors
+    /// Its user is gone, or the password with which it has logged in.
+    pub(crate) fn identify_again(&self, auth: &Auth, identity: &Identity) -> Result<Principal> {
+        let renew = |auth: &Auth, user: &mut User| {
+            if identity.credential.is_some_and(|it| it.proves(auth, &user.name)) {
+                user.auth_revision = auth.revision;
+            }
+        };
+
+        let mut principal = identity.principal.clone();
+        match &mut principal {
+            Principal::Client(Some(user)) => renew(auth, user),
+            Principal::Host(user) => self.store.inspect_cluster(|it| renew(&it.tables.auth, user)),
+            Principal::Member | Principal::Client(None) => {}
+        }
+
+        Ok(auth.identify_again(&principal)?)
+    }
+
     /// Whether the token may depend on an entry that this member has not applied yet.
     fn may_have_new_token(&self, caller: &Caller) -> bool {
         let (Some(token), Some(jwt)) = (&caller.token, &self.shared.jwt) else { return true };
@@ -69,8 +106,8 @@ impl KeyspaceApi {
         if !auth.is_enabled {
             return Ok(Principal::Client(None));
         }
-        if let Some(principal) = &caller.identified {
-            return Ok(auth.identify_again(principal)?);
+        if let Some(identity) = &caller.identified {
+            return self.identify_again(auth, identity);
         }
         match self.user_in(published, caller) {
             own @ (Ok(None) | Err(EtcdError::InvalidAuthToken)) => {
@@ -131,7 +168,8 @@ impl KeyspaceApi {
     pub async fn with_principal(&self, caller: Caller) -> Result<Caller> {
         let (_, principal) = self.authorize(&caller, LongWait).await?.into_parts();
         let principal = limit_revision(principal, &self.store.published().tables.auth);
-        Ok(Caller { identified: Some(Box::new(principal)), ..caller })
+        let identity = self.identity(&caller, principal);
+        Ok(Caller { identified: Some(Box::new(identity)), ..caller })
     }
 
     /// Fails if the caller has neither a valid token nor a certificate, although it needs one.

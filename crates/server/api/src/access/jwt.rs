@@ -124,8 +124,8 @@ impl Login {
     }
 }
 
-/// The hash of a password contains a random salt. So this id does not repeat even if the password does, and nobody can test
-/// a guessed password with it.
+/// The hash of a password contains a random salt. So a later user with the same password has
+/// another id, and nobody can test a guessed password with it.
 fn password_id(auth: &Auth, user: &str) -> Option<String> {
     const ID_BYTES: usize = 12;
     let digest = sha256([&auth.user(user)?.row.password_hash]);

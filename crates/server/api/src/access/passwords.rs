@@ -110,12 +110,30 @@ impl Passwords {
 
     /// Hashes a password for the table of users.
     pub(crate) async fn hash(&self, password: String) -> Result<String> {
+        self.hash_again(password, None).await
+    }
+
+    /// Keeps the `stored` hash if it has this password and the configured cost. Streams know by
+    /// it that the password has not changed.
+    pub(crate) async fn hash_again(
+        &self,
+        password: String,
+        stored: Option<String>,
+    ) -> Result<String> {
         if password.len() > BCRYPT_BYTES_MAX {
             return Err(EtcdError::PasswordTooLong);
         }
         let cost = self.cost;
+        let hash = move || {
+            let fits = |stored: &String| {
+                stored.parse::<bcrypt::HashParts>().is_ok_and(|it| it.get_cost() == cost)
+                    && bcrypt::verify(&password, stored).unwrap_or(false)
+            };
+            stored.filter(fits).map_or_else(|| bcrypt::hash(&password, cost), Ok)
+        };
+
         let turn = self.queue.wait_for_new_password().await;
-        let hash = self.run(turn, move || bcrypt::hash(password, cost)).await?;
+        let hash = self.run(turn, hash).await?;
         // It fails only if the system has no random numbers.
         hash.map_err(|_| EtcdError::NoRandomness)
     }

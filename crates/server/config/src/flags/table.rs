@@ -119,7 +119,7 @@ const BACKUPS: &[Flag] = &[
     works("backup-increment-interval", Duration, "10s", "Time between incremental backups, which make it possible to restore any revision. With 0s, only full backups are written."),
     works("backup-compaction-delay", Duration, "10m", "Longest time for which the member keeps compacted revisions because no backup contains them yet."),
     works("backup-request-timeout", Duration, "1m", "Longest wait for the response of S3 to a request, and for each further part of that response."),
-    works("backup-retry-timeout", Duration, "1m", "Time for which a failed request to S3 is retried, at most ten times. After that, the backup fails."),
+    works("backup-retry-timeout", Duration, "1m", "Time for which a failed request to S3 is retried, from its first failure. After that, the backup fails."),
     works("backup-failure-pause", Duration, "1m", "Time after a failed full backup before the next attempt, which reads all data again."),
     works("backup-writer", Choice(&["leader", "member"]), "leader", "Which member writes the backups: leader (whichever member leads) or member (always this one). Use member for a directory that only this member can reach."),
 ];
@@ -130,7 +130,7 @@ const LIMITS: &[Flag] = &[
     reloaded("max-connections", Uint, "0", "Maximum number of client connections. 0 means one for each 171 KiB of --max-memory-bytes, and more while memory is free, within the limit on open files."),
     reloaded("max-connections-per-source", Uint, "0", "Maximum number of client connections from one IP address. 0 means all but a few, which are kept for other addresses."),
     works("max-connection-age", Duration, "0s", "Age at which a client is asked to replace its connection, so that clients return to a restarted member. It varies by a tenth in both directions. 0s means no limit."),
-    works("max-connection-age-grace", Duration, "1m0s", "Time that requests and streams may continue after --max-connection-age. The member then closes the connection, even during a snapshot. 0s means no limit."),
+    works("max-connection-age-grace", Duration, "0s", "Time that requests and streams may continue after --max-connection-age. The member then closes the connection, even during a snapshot. 0s means no limit."),
     reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
     reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
     reloaded("max-user-list-bytes-per-second", Int, "-1", "Maximum rate at which one user or tenant receives large range responses while others send requests to this member. 0 means no limit. A negative value means 32 MiB for tenants, and no limit for users."),

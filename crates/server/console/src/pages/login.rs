@@ -80,10 +80,10 @@ async fn new_token(visit: &Visit) -> api::Result<String> {
     }
     let credentials = Some(Credentials { user, password });
     let caller = visit.api.with_credentials(&visit.caller, credentials).await?;
-    let principal = caller.identified.ok_or(EtcdError::AuthNotEnabled)?;
+    let identity = caller.identified.ok_or(EtcdError::AuthNotEnabled)?;
     let token = cookies::random_value()?;
     let sessions = &visit.console.local_sessions;
-    sessions.insert(visit.session_key(&token), LocalSession::LoggedIn(*principal));
+    sessions.insert(visit.session_key(&token), LocalSession::LoggedIn(*identity));
     Ok(token)
 }
 

@@ -149,6 +149,7 @@ impl Changes {
             tokio::task::yield_now().await;
             let step = poll_fn(|context| self.watch.poll_step(context, &mut self.outbox));
             match timeout(LEADER_CHECK_INTERVAL, step).await {
+                Ok(Err(api::EtcdError::Stopped)) => return (String::new(), false),
                 Ok(Err(error)) => return (failure(error.text()), false),
                 // A member that is cut off would look like a quiet cluster. The page connects again.
                 Err(_) if !self.api.has_leader() => return (String::new(), false),

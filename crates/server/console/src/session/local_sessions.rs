@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use api::Identity;
 use parking_lot::Mutex;
-use state::command::Principal;
 
 /// One more replaces the session that has been unused for longest. Only users with a password or a valid token add one.
 const SESSIONS_MAX: usize = 1024;
@@ -16,7 +16,7 @@ pub(crate) struct LocalSessions(Mutex<HashMap<String, Entry>>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LocalSession {
     /// The password matches the users that this member has. That counts only while there is no quorum.
-    LoggedIn(Principal),
+    LoggedIn(Identity),
     /// The cluster still accepts the token.
     LoggedOut,
 }
@@ -50,7 +50,7 @@ impl LocalSessions {
 #[test]
 fn an_unused_login_ends_for_good_and_the_number_of_sessions_is_limited() {
     let (sessions, hour) = (LocalSessions::default(), Duration::from_secs(3600));
-    let login = LocalSession::LoggedIn(Principal::Client(None));
+    let login = LocalSession::LoggedIn(Identity::ANONYMOUS);
     sessions.insert("a".to_owned(), login.clone());
     assert_eq!([sessions.find("a", hour), sessions.find("b", hour)], [Some(login), None]);
     for ttl in [Duration::ZERO, hour] {

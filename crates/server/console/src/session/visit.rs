@@ -137,8 +137,8 @@ impl Visit {
             [user, token].map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned());
         let session = self.session_key(&token);
         match self.console.local_sessions.find(&session, self.api.config().auth.token_ttl) {
-            Some(LocalSession::LoggedIn(principal)) if self.is_own_copy() => {
-                self.caller.identified = Some(Box::new(principal));
+            Some(LocalSession::LoggedIn(identity)) if self.is_own_copy() => {
+                self.caller.identified = Some(Box::new(identity));
             }
             // After a restart, the copy may lack the logout.
             None if self.api.is_ready() => {}

@@ -44,7 +44,7 @@ pub(super) struct LeaderLoss {
 impl LeaderLoss {
     /// Begins to look for the leader. Called within a runtime.
     pub(super) fn watch(api: Arc<KeyspaceApi>, shutdown: Shutdown) -> Arc<LeaderLoss> {
-        let loss = Arc::new(LeaderLoss { tokens: Mutex::new(children(&shutdown)), shutdown });
+        let loss = Arc::new(LeaderLoss { tokens: Mutex::new(shutdown.child()), shutdown });
         let closed = loss.shutdown.closed.clone();
         let watching = closed.run_until_cancelled_owned(Arc::clone(&loss).run(api));
         tokio::spawn(telemetry::supervised::vital("leader-loss", watching).boxed());
@@ -75,7 +75,7 @@ impl LeaderLoss {
             }
             samples_without_leader = samples_without_leader.saturating_add(1);
             if samples_without_leader == NO_LEADER_SAMPLES {
-                let new = children(&self.shutdown);
+                let new = self.shutdown.child();
                 let mut tokens = self.tokens.lock();
                 let lost = std::mem::replace(&mut *tokens, new);
                 drop(tokens);
@@ -83,14 +83,5 @@ impl LeaderLoss {
                 lost.closed.cancel();
             }
         }
-    }
-}
-
-fn children(shutdown: &Shutdown) -> Shutdown {
-    let Shutdown { draining, closed, aborted } = shutdown;
-    Shutdown {
-        draining: draining.child_token(),
-        closed: closed.child_token(),
-        aborted: aborted.clone(),
     }
 }

@@ -30,8 +30,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tonic::{Code, Status};
 
-use super::JSON;
 use super::answer::{AnswerMessages, grpc_headers};
+use super::{JSON, clean_path};
 use crate::grpc::Services;
 use messages::{INLINE_BYTES_MAX, Messages, Requests};
 use routes::Route;
@@ -68,7 +68,8 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
         return (StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED).into_response();
     }
     let Some(route) = routes::find(request.uri().path()) else {
-        return failure(&Status::not_found("Not Found"));
+        let redirect = clean_path::redirect(request.uri());
+        return redirect.unwrap_or_else(|| failure(&Status::not_found("Not Found")));
     };
     let call =
         Call { services, route, connection, memory: caller.memory().clone(), notes, metadata };

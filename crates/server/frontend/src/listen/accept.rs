@@ -111,7 +111,13 @@ async fn accept(bound: Bound, acceptor: Acceptor) {
             }
         }
     };
-    stop.run_until_cancelled(accepting).await;
+    // A client in the backlog may have sent its request. The yield lets the runtime notice it.
+    let stopped = stop.cancelled().then(|()| tokio::task::yield_now());
+    tokio::select! {
+        biased;
+        () = accepting => {}
+        () = stopped => {}
+    }
     listener.leave();
 }
 

@@ -27,8 +27,6 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
 use rustix::net::{RecvFlags, recv};
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::shutdown::Shutdown;
@@ -36,6 +34,7 @@ use telemetry::supervised;
 use tls::{Accepted, MemberCertificate, ServerTls};
 use tokio::io::{AsyncRead, Interest};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tower::ServiceExt;
@@ -43,6 +42,7 @@ use tower::ServiceExt;
 use super::age::{AgeLimit, wait_until};
 use super::coalescing::CoalescingWriter;
 use super::opening::OpenedSocket;
+use super::protocol::{Drain, Protocols, until_stopped_and_idle};
 use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
 use super::socket::ClientSocket;
@@ -52,21 +52,6 @@ use crate::grpc::{RequestBody, Services, headers};
 use crate::http::next_protocol::NextProtocol;
 use crate::http::route;
 
-/// The bytes that a client may send on a stream, and on a connection, before the server has read them. Requests are read as they
-/// arrive; what stays unread belongs to streams whose client does not read their answers. It takes 64 such streams to stop
-/// their connection, and they stop no other.
-///
-/// The library closes a connection with more small frames unread than its window divided by 500. So the window of a stream
-/// must stop a client before that, also one that renews all its leases at once.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
-/// The message that renews a lease with a short ID.
-const KEEP_ALIVE_BYTES: u32 = 8;
-const _: () = assert!(STREAM_WINDOW_BYTES / KEEP_ALIVE_BYTES < CONNECTION_WINDOW_BYTES / 500);
-/// Header fields of an HTTP/1 request. Proxies accept the library's 100 from their clients, and add their own.
-const HEADER_FIELDS_MAX: usize = 256;
-/// How long an HTTP/1 client may take to send its headers; etcd's number.
-const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// The time that a client has to read the last messages of a stream or connection that a stopping member has ended.
 const FINAL_MESSAGES_MAX: Duration = Duration::from_secs(1);
 
@@ -100,7 +85,7 @@ pub(super) struct Server {
     grace: Duration,
     age_limit: AgeLimit,
     holds_grpc_clients: bool,
-    protocols: Builder<TokioExecutor>,
+    protocols: Protocols,
     admission: Arc<Admission>,
     limits: Arc<Limits>,
     side: &'static str,
@@ -115,29 +100,7 @@ impl Server {
         shutdown: Shutdown,
         settings: &ListenSettings,
     ) -> Server {
-        let header_bytes_max = usize::try_from(settings.limits.header_bytes).unwrap_or(usize::MAX);
-        let mut protocols = Builder::new(TokioExecutor::new());
-        protocols
-            .http1()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_READ_TIMEOUT)
-            .max_headers(HEADER_FIELDS_MAX)
-            .max_buf_size(header_bytes_max)
-            // Otherwise the library copies each response into a buffer, which keeps its largest size until the connection ends.
-            .writev(true)
-            .http2()
-            .timer(TokioTimer::new())
-            .initial_stream_window_size(settings.stream_window_bytes)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_concurrent_streams(settings.limits.streams)
-            .max_header_list_size(request_headers::library_limit(settings.limits.header_bytes))
-            .max_pending_accept_reset_streams(settings.limits.reset_streams)
-            // The library counts late frames of rejected requests for the whole life of a connection, which may be months.
-            .max_local_error_reset_streams(None)
-            .keep_alive_interval(settings.keepalive_interval)
-            .keep_alive_timeout(settings.keepalive_timeout)
-            // gRPC has no use for it.
-            .auto_date_header(false);
+        let protocols = Protocols::new(settings);
         let (grace, limits) = (settings.grace, Arc::new(settings.limits));
         let admission = Arc::clone(&settings.admission);
         Server {
@@ -184,7 +147,9 @@ impl Server {
             self.hold_while_starting(&mut opened.socket).await.ok()?;
             Some(opened)
         });
-        let opened = slot.until_opened(opening, &self.shutdown.draining).await;
+        let accepted = Instant::now();
+        let stopped = until_stopped_and_idle(&self.shutdown, || accepted);
+        let opened = slot.until_opened(opening, stopped).await;
         let Some(opened) = opened else { return };
         let Ok(_of_address) = count() else { return };
         let memory = MemoryBudget::new(&self.admission, client);
@@ -257,18 +222,19 @@ impl Server {
         slot: &Arc<ConnectionSlot>,
     ) {
         let Opened { socket, certificate, way_in, member } = opened;
-        let Server { protocols, shutdown, grace, .. } = &self;
         let deadlines = self.age_limit.begin();
+        let drain = Drain { too_old: deadlines.drain, shutdown: self.shutdown.child() };
+        let is_http2 = socket.is_http2();
         let is_plain = matches!(socket.socket, Either::Left(_));
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
         let socket = ClientSocket::new(socket, memory.clone(), &self.limits);
         let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
-        let connection = Arc::new(connection.with_slot(slot));
+        let connection = Arc::new(connection.with_slot(slot).with_deadline(deadlines.close));
         charge_to_tenant(routes, &connection);
         let routes = Arc::new(routes.clone());
         let next_protocol = NextProtocol::default();
         let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
-        let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        let respond = move |mut request: Request<Incoming>| {
             if request.headers().contains_key(header::UPGRADE) {
                 request.extensions_mut().insert(next.clone());
             }
@@ -276,47 +242,58 @@ impl Server {
                 request.extensions_mut().insert(member.clone());
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
-        });
+        };
+
         let socket = CoalescingWriter::new(socket);
-        let io = TokioIo::new(socket.clone());
-        let connection = protocols.serve_connection_with_upgrades(io, service);
-        tokio::pin!(connection);
-        let ended = tokio::select! {
-            ended = socket.run(connection.as_mut()) => ended,
-            () = slot.until_rejected() => {
-                METRICS.refused("connections");
-                tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
-                connection.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(FINAL_MESSAGES_MAX, socket.run(connection.as_mut())).await;
-                return;
-            }
-            () = wait_until(deadlines.drain, shutdown.draining.cancelled()) => {
-                connection.as_mut().graceful_shutdown();
-                let ended = tokio::select! {
-                    // The client gets its GOAWAY even if both deadlines have passed.
-                    biased;
-                    ended = socket.run(connection.as_mut()) => ended,
-                    () = wait_until(deadlines.close, wait_until_closed(shutdown, *grace)) => return,
-                };
-                if ended.is_ok() {
-                    socket.run(pin!(wait_for_client(socket.clone()))).await;
+        let served = async {
+            let ended = match is_http2 {
+                true => self.protocols.serve_http2(socket.clone(), respond, &drain).await,
+                false => self.protocols.serve_http1(socket.clone(), respond, &drain).await,
+            };
+            if let Err(error) = &ended {
+                if let Some(limit) = exceeded_limit(error) {
+                    METRICS.refused(limit);
                 }
-                ended
+                // Clients vanish all the time, and probes send nonsense.
+                tracing::debug!(error = error as &dyn Error, "a connection ended with an error");
+            }
+
+            match next_protocol.take() {
+                Some(upgraded) => upgraded.await,
+                None if ended.is_ok() && drain.has_begun() => wait_for_client(socket.clone()).await,
+                None => {}
             }
         };
-        if let Err(error) = ended {
-            if let Some(limit) = exceeded_limit(&*error) {
-                METRICS.refused(limit);
-            }
-            // Clients vanish all the time, and probes send nonsense.
-            tracing::debug!(error, "a connection ended with an error");
-        }
-        if let Some(mut upgraded) = next_protocol.take() {
+
+        let closed = async {
             tokio::select! {
-                () = socket.run(upgraded.as_mut()) => {}
-                () = slot.until_rejected() => {}
-                () = wait_until(deadlines.close, wait_until_closed(shutdown, *grace)) => {}
+                () = wait_until(deadlines.close, self.until_grace_ends(&drain.shutdown)) => {}
+                () = slot.until_rejected() => {
+                    METRICS.refused("connections");
+                    tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
+                    drain.shutdown.draining.cancel();
+                    drain.shutdown.closed.cancel();
+                }
             }
+
+            // Watches, lists and snapshots that were under way end with `Unavailable` now.
+            tokio::time::sleep(FINAL_MESSAGES_MAX).await;
+        };
+
+        let served = pin!(served);
+        tokio::select! {
+            () = socket.run(served) => {}
+            () = closed => {}
+        }
+    }
+
+    /// Waits until a stopping member ends the requests that still run. `own` has the tokens of
+    /// the connection.
+    async fn until_grace_ends(&self, own: &Shutdown) {
+        own.draining.cancelled().await;
+        tokio::select! {
+            () = own.closed.cancelled() => {}
+            () = tokio::time::sleep(self.grace) => self.shutdown.closed.cancel(),
         }
     }
 }
@@ -342,17 +319,6 @@ fn exceeded_limit(error: &(dyn Error + 'static)) -> Option<&'static str> {
         return Some("headers");
     }
     error.source().and_then(exceeded_limit)
-}
-
-/// Waits until a stopping member closes its connections.
-async fn wait_until_closed(shutdown: &Shutdown, grace: Duration) {
-    shutdown.draining.cancelled().await;
-    tokio::select! {
-        () = shutdown.closed.cancelled() => {}
-        () = tokio::time::sleep(grace) => shutdown.closed.cancel(),
-    }
-    // Lists and snapshots that were under way end with `Unavailable` now.
-    tokio::time::sleep(FINAL_MESSAGES_MAX).await;
 }
 
 async fn readable(socket: &PlainSocket) -> io::Result<()> {

@@ -52,6 +52,10 @@ impl<S: AsyncRead + Unpin> OpenedSocket<S> {
         self.read_until(has_request).await
     }
 
+    pub(super) fn is_http2(&self) -> bool {
+        self.first_bytes.starts_with(PREFACE)
+    }
+
     async fn read_until(&mut self, is_enough: fn(&[u8]) -> bool) -> io::Result<()> {
         while !is_enough(&self.first_bytes) {
             if self.socket.read_buf(&mut self.first_bytes).await? == 0 {

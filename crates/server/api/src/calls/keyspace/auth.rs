@@ -20,6 +20,7 @@ use crate::access::jwt::Login;
 use crate::access::passwords::{self, new_token};
 use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash, RequiresPermission as _};
 use crate::audit::log::Action;
+use crate::caller::credential::{Credential, Identity};
 use crate::caller::token::SESSION_PREFIX;
 use crate::{AuthState, Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result, Token};
 
@@ -211,8 +212,11 @@ impl KeyspaceApi {
             let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&name]);
             self.audit_request(caller, None, action, Err(*error));
         })?;
-        let principal = Principal::Client(Some(User { name, auth_revision: auth.revision }));
-        Ok(Caller { identified: Some(Box::new(principal)), ..caller.clone() })
+
+        let user = User { name, auth_revision: auth.revision };
+        let credential = Credential::password(auth, &user);
+        let identity = Identity { principal: Principal::Client(Some(user)), credential };
+        Ok(Caller { identified: Some(Box::new(identity)), ..caller.clone() })
     }
 
     pub async fn user_add(
@@ -244,7 +248,12 @@ impl KeyspaceApi {
         let caller = &self.check_root(caller, "UserChangePassword").await?;
         let password_hash = match request.password.is_empty() {
             true => passwords::read_hash(&request.hashed_password),
-            false => self.shared.passwords.hash(request.password).await?,
+            false => {
+                let stored = self.store.inspect(|published| {
+                    Some(published.tables.auth.user(&request.name)?.row.password_hash.clone())
+                });
+                self.shared.passwords.hash_again(request.password, stored).await?
+            }
         };
         let change = ChangePassword { user: request.name, password_hash };
         self.change_auth(caller, AuthOperation::ChangePassword(change), request_bytes).await

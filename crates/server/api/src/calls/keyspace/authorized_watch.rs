@@ -21,7 +21,7 @@ use watch::{
 use super::watch::WatchContext;
 use crate::access::subscription::HubSubscription;
 use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
-use crate::{Caller, EtcdError, KeyspaceApi, Result};
+use crate::{Caller, EtcdError, Identity, KeyspaceApi, Result};
 
 /// Keys of a watcher above this size are charged to its connection.
 const UNCHARGED_KEY_BYTES_MAX: usize = 512;
@@ -41,7 +41,7 @@ pub(super) struct WatchState {
     api: Arc<KeyspaceApi>,
     pub(super) caller: Caller,
     /// The user, as identified at the last request.
-    principal: Principal,
+    identity: Identity,
     /// The permissions for which all watchers were checked.
     context: WatchContext,
     subscription: HubSubscription,
@@ -56,6 +56,8 @@ pub(super) struct WatchState {
     timer: Option<Pin<Box<Sleep>>>,
     /// Steps that have sent events.
     steps: u32,
+    /// Its connection is too old. It ends once its watchers know where to resume.
+    is_ending: bool,
 }
 
 impl WatchState {
@@ -81,7 +83,7 @@ impl WatchState {
             catch_up_bytes_max: CATCH_UP_BYTES_MAX,
         };
         Ok(WatchState {
-            principal: Principal::Client(None),
+            identity: Identity::ANONYMOUS,
             context: api.watch_context(&Principal::Client(None)),
             api,
             caller,
@@ -93,6 +95,7 @@ impl WatchState {
             opened: Instant::now(),
             timer: None,
             steps: 0,
+            is_ending: false,
         })
     }
 
@@ -125,8 +128,10 @@ impl WatchState {
         if let Some(watch_id) = created.filter(|_| is_replaced) {
             self.stream.cancel_replaced(watch_id, self.subscription.reader(), outbox);
         }
-        if let Ok(principal) = rights.principal {
-            self.principal = principal;
+        if let Ok(principal) = rights.principal
+            && principal != self.identity.principal
+        {
+            self.identity = self.api.identity(&self.caller, principal);
         }
         METRICS.watches.requests.observe(begun.elapsed().as_secs_f64());
         self.tell_hub()
@@ -154,6 +159,9 @@ impl WatchState {
 
     fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         self.check_fence()?;
+        if self.is_ending && !self.stream.owes_progress() {
+            return Poll::Ready(Err(EtcdError::Stopped));
+        }
         ready!(self.poll_loaded(context))?;
         if let Some(read) = &mut self.read {
             let finished = ready!(pin!(read.finish()).poll(context));
@@ -242,9 +250,7 @@ impl WatchState {
                 threads.start(move |_| Ok(read.run(&reader)))
             });
         }
-        if outbox.count() > responses
-            && self.api.watch_context(&self.principal).auth != self.context.auth
-        {
+        if outbox.count() > responses && !self.check_permissions(outbox) {
             // The step may have read changes that were made after a permission was revoked.
             outbox.take();
             return Err(EtcdError::PermissionsChanged);
@@ -276,27 +282,41 @@ impl WatchState {
 
     /// Ends the watchers that are no longer permitted. A change of permissions is published before later events are
     /// queued, so this check sees it before the stream sends them.
-    fn check_permissions(&mut self, outbox: &mut Outbox) {
-        let context = self.api.watch_context(&self.principal);
+    /// Returns whether all are permitted.
+    fn check_permissions(&mut self, outbox: &mut Outbox) -> bool {
+        let watchers = self.stream.watcher_count();
+        let context = self.api.watch_context(&self.identity.principal);
         self.stream.set_term(context.term);
         if context.auth != self.context.auth {
-            let rights = self.api.watch_rights_again(&self.principal);
+            let rights = self.api.watch_rights_again(&self.identity);
             let reader = self.subscription.reader();
             self.stream.check_permissions(&rights, reader, outbox);
         }
         self.context = context;
+
+        self.stream.watcher_count() == watchers
     }
 
     fn poll_tick(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let Some(tick_ms) = self.stream.next_tick_ms() else { return Poll::Pending };
-        let due = (self.opened + Duration::from_millis(tick_ms)).into();
+        let deadline = self.caller.connection.deadline;
+        let tick = self.stream.next_tick_ms();
+        let tick = tick.map(|tick_ms| (self.opened + Duration::from_millis(tick_ms)).into());
+        let due = tick.into_iter().chain(deadline).min();
+        let Some(due) = due.filter(|_| !self.is_ending) else { return Poll::Pending };
+
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
         if timer.deadline() != due {
             timer.as_mut().reset(due);
         }
         ready!(timer.as_mut().poll(context));
+
         let begun = Instant::now();
-        self.stream.tick(elapsed_ms(self.opened));
+        self.is_ending = Some(due) == deadline;
+        if self.is_ending {
+            self.stream.notify_all();
+        } else {
+            self.stream.tick(elapsed_ms(self.opened));
+        }
         METRICS.watches.progress_steps.observe(begun.elapsed().as_secs_f64());
         Poll::Ready(())
     }

@@ -10,7 +10,7 @@ use watch::{ReadPermission, StreamId};
 
 use crate::access::permissions::RequiresPermission as _;
 use crate::access::subscription::HubSubscription;
-use crate::{AuthState, Caller, EtcdError, KeyspaceApi, Result};
+use crate::{AuthState, Caller, EtcdError, Identity, KeyspaceApi, Result};
 
 impl KeyspaceApi {
     /// Opens a watch stream whose events arrive in `queue`.
@@ -44,10 +44,16 @@ impl KeyspaceApi {
         }
     }
 
-    /// The permissions of a client after users or roles have changed. `principal` was identified before that.
-    pub(crate) fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
-        let principal = self.store.published().tables.auth.identify_again(principal);
-        WatchRights { api: self, principal: principal.map_err(EtcdError::from), creator: None }
+    /// The permissions of a client after users or roles have changed.
+    pub(crate) fn watch_rights_again(&self, identity: &Identity) -> WatchRights<'_> {
+        let mut principal = self.identify_again(&self.store.published().tables.auth, identity);
+
+        // A further change must not make the principal outdated: it causes a check of its own.
+        if let Ok(Principal::Client(Some(user))) = &mut principal {
+            user.auth_revision = u64::MAX;
+        }
+
+        WatchRights { api: self, principal, creator: None }
     }
 
     /// The term for the headers of watch responses, and the state of authentication on which they depend.

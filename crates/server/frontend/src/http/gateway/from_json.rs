@@ -1,7 +1,7 @@
 //! Reads JSON as messages. Names may be those of the protocol files or in camel case, numbers may be texts, and bytes may be in
 //! either alphabet of base64. Unknown names of fields and values are ignored, and `null` is the same as nothing.
 
-use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
+use prost_reflect::{DeserializeOptions, DynamicMessage, Kind, MessageDescriptor};
 use serde::Deserialize as _;
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};
@@ -27,7 +27,8 @@ pub(super) fn read(
     let read = read.or_else(|error| {
         // Few clients need this, so that the others do not pay for it.
         text = Deserializer::from_slice(json);
-        let value = Value::deserialize(&mut text).ok().map(plain);
+        let value = Value::deserialize(&mut text).ok();
+        let value = value.map(|value| plain(value, Some(&Kind::Message(message.clone()))));
         let read =
             |value| DynamicMessage::deserialize_with_options(message.clone(), value, &OPTIONS).ok();
         value.and_then(read).ok_or(error)
@@ -35,20 +36,27 @@ pub(super) fn read(
     Ok((read, text.into_iter::<IgnoredAny>().byte_offset()))
 }
 
-/// Removes what `prost-reflect` rejects: `null` in a list, and the fraction in `1.0` for the number of an enum.
-fn plain(value: Value) -> Value {
-    match value {
-        Value::Array(list) => {
-            list.into_iter().filter(|value| !value.is_null()).map(plain).collect()
+/// Removes what `prost-reflect` rejects: `null` in a list, the fraction in `1.0` for the number of
+/// an enum, and line breaks in base64. An unknown field has no `kind`.
+fn plain(value: Value, kind: Option<&Kind>) -> Value {
+    match (value, kind) {
+        (Value::Array(list), _) => {
+            list.into_iter().filter(|it| !it.is_null()).map(|it| plain(it, kind)).collect()
         }
-        Value::Object(fields) => {
-            fields.into_iter().map(|(name, value)| (name, plain(value))).collect()
+        (Value::Object(fields), Some(Kind::Message(message))) => {
+            let plain_field = |(name, value): (String, Value)| {
+                let field = message.get_field_by_json_name(&name);
+                let field = field.or_else(|| message.get_field_by_name(&name));
+                (name, plain(value, field.map(|field| field.kind()).as_ref()))
+            };
+            fields.into_iter().map(plain_field).collect()
         }
-        Value::Number(number) => {
+        (Value::Number(number), _) => {
             let whole = number.as_f64().and_then(|number| number.to_string().parse::<i32>().ok());
             whole.map_or(Value::Number(number), Value::from)
         }
-        other => other,
+        (Value::String(text), Some(Kind::Bytes)) => text.replace(['\r', '\n'], "").into(),
+        (other, _) => other,
     }
 }
 

@@ -38,6 +38,26 @@ pub(super) async fn answer(
 }
 
 #[tokio::test]
+async fn line_breaks_are_ignored_in_base64_and_kept_in_texts() {
+    let member = TestServer::start().await;
+    let txn = r#"{"success":[{"requestPut":{"key":"Zm\r\n9v\n","value":"YQ==\n"}}]}"#;
+    assert_eq!(answer(&member, "kv/txn", txn).await.0, 200);
+    assert_eq!(answer(&member, "kv/range", r#"{"key":"Zm9v"}"#).await.1["kvs"][0]["value"], "YQ==");
+
+    assert_eq!(answer(&member, "auth/role/add", r#"{"name":"a\nb"}"#).await.0, 200);
+    let grant = r#"{"name":"a\nb","perm":{"key":"YQ==\n","range_end":"Yg==\n"}}"#;
+    assert_eq!(answer(&member, "auth/role/grant", grant).await.0, 200);
+}
+
+#[tokio::test]
+async fn doubled_slashes_are_redirected() {
+    let response = post(&TestServer::start().await, "/kv//put?a=1", "{}").await;
+
+    assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
+    assert_eq!(response.headers()[header::LOCATION], "/v3/kv/put?a=1");
+}
+
+#[tokio::test]
 async fn keys_are_written_and_read_as_json() {
     let member = TestServer::start().await;
     let put = answer(&member, "kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#).await;

@@ -70,7 +70,7 @@ fn as_text(text: String) -> Result<Bytes, Problem> {
 }
 
 fn decoded(text: String) -> Result<Bytes, Problem> {
-    let bytes = BASE64_STANDARD.decode(text);
+    let bytes = BASE64_STANDARD.decode(text.replace(['\r', '\n'], ""));
     let invalid = |error| Problem::invalid(format!("a key or a value is not base64: {error}"));
     bytes.map(Bytes::from).map_err(invalid)
 }
