@@ -25,6 +25,7 @@ mod age;
 mod archivers;
 mod branch;
 mod comparison;
+mod download;
 mod fulls;
 mod history;
 mod http;
@@ -32,7 +33,9 @@ mod increments;
 pub(crate) mod label;
 mod permissions;
 mod proxy;
+mod retry;
 pub mod store;
+mod upload;
 
 /// How often the member checks whether a backup is due.
 pub(crate) const BACKUP_POLL: Duration = Duration::from_secs(1);

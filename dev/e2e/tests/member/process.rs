@@ -58,6 +58,7 @@ mod reload;
 mod repair;
 mod restart;
 mod s3;
+mod s3_faults;
 mod s3_tls;
 mod secrets;
 mod start;

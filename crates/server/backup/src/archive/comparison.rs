@@ -66,7 +66,7 @@ impl Archiver {
             _ if !self.reaches(|| self.handle.reader().revision() >= backup.revision).await? => {
                 Relation::Other
             }
-            Stored::Unreadable(_) => Relation::Unreadable,
+            Stored::Unreadable => Relation::Unreadable,
             Stored::Whole(Checked { newest, .. }) => {
                 match self.is_other_history(backup, newest).await? {
                     true => Relation::Other,

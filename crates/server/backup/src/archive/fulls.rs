@@ -15,6 +15,7 @@ use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
 use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
 
+use super::store::Stored;
 use super::{Archiver, Position, history, now_ms};
 
 /// Decides when the next full backup of a keyspace is due.
@@ -30,6 +31,8 @@ pub(super) struct FullSchedule {
     key: RefCell<Option<MasterKeys>>,
     /// The end of the pause after a failure. It stays until an attempt succeeds.
     retry: Cell<Option<Instant>>,
+    /// The last one of this member, if it may be in the store and was not read back.
+    unchecked: Cell<Option<BackupName>>,
     /// The last one was written to an empty directory.
     pub(super) was_first: Cell<bool>,
 }
@@ -117,6 +120,7 @@ impl Archiver {
     pub(super) async fn write_full_if_due(&self) -> Result<u64> {
         let branch = self.own_branch().await?;
         let backups = branch.select(&self.folder.list().await?);
+        self.check_unchecked(&backups).await?;
         self.age.note_listed(&backups);
         let fulls = backups.iter().filter(|name| name.is_full() && !self.is_of_earlier_epoch(name));
         let fulls = fulls.map(|name| name.time_ms);
@@ -151,6 +155,18 @@ impl Archiver {
         Ok(last_ms)
     }
 
+    /// Completes a full backup that the store has taken, and has then failed to return.
+    async fn check_unchecked(&self, backups: &[BackupName]) -> Result<()> {
+        if let Some(name) = self.fulls.unchecked.get().filter(|name| backups.contains(name))
+            && let Stored::Whole(_) = self.folder.check(&name, self.master_keys().as_ref()).await?
+        {
+            self.note_full(name);
+        }
+
+        self.fulls.unchecked.set(None);
+        Ok(())
+    }
+
     /// Whether the newest key alone cannot restore the newest state. The store is asked, because the key may have changed while this
     /// member was stopped, or while another one wrote the backups.
     async fn needs_other_key(&self, backups: &[BackupName]) -> Result<bool> {
@@ -179,12 +195,20 @@ impl Archiver {
         let cluster = self.folder.cluster();
         let name = BackupName::full(&CheckpointHeader::of(&*view, cluster)?, branch, now_ms());
         let checkpoint = CheckpointWriter::new(view, cluster)?;
+        self.fulls.unchecked.set(Some(name));
         self.folder.write(&name, checkpoint, self.master_keys().as_ref()).await?;
-        self.written_full.set(Some(name));
         self.fulls.saved.set(Some(position));
         if self.settings.increment_interval.is_some() {
             self.history.borrow_mut().begin(hold);
         }
+        self.note_full(name);
+        Ok(name)
+    }
+
+    fn note_full(&self, name: BackupName) {
+        self.fulls.unchecked.set(None);
+        self.written_full.set(Some(name));
+
         METRICS.backup("full", true);
         self.age.note_current(name.time_ms);
         tracing::info!(
@@ -192,7 +216,6 @@ impl Archiver {
             revision = name.revision.0,
             "wrote a full backup"
         );
-        Ok(name)
     }
 
     /// Deletes what the policy does not keep. Only the member that has written the newest full backup does it: nobody else

@@ -9,49 +9,34 @@
 //! from the machine. A backup appears under its name when it is whole.
 
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use config::StoreTimeouts;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt as _, TryStreamExt as _};
-use object_store::aws::AmazonS3Builder;
+use futures_util::TryStreamExt as _;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{
-    GetResult, GetResultPayload, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig,
-    WriteMultipart,
-};
+use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use state::checkpoint::{CheckpointError, CheckpointWriter};
 use state::mvcc::record::Record;
 use state::{ClusterId, Revision};
 use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup, Branch, Checked};
 use storage::encryption::MasterKeys;
 
+use super::download::{Download, Received};
 use super::http::Connector;
 use super::label::{KeyspaceLabel, LABEL_PREFIX};
 use super::permissions;
 use super::proxy::Proxies;
+use super::retry::RetryConnector;
+use super::upload::Uploader;
 
 /// The beginning of a backup that shows which key and which release it needs.
-const BACKUP_HEADING_BYTES: usize = 256 << 10;
-
-/// Bytes that are read from a file at a time. Each read changes threads, which is slow on a busy
-/// machine.
-const BACKUP_BLOCK_BYTES: usize = 1 << 20;
-
-/// Bytes that are sent to S3 together: the least that it accepts. A smaller backup is one request.
-const BACKUP_PART_BYTES: u64 = 5 << 20;
-
-/// Parts of a backup in S3, which accepts 10,000. A larger backup has larger parts.
-const BACKUP_PARTS_MAX: u64 = 9000;
-
-/// Parts that are sent at the same time. Each is in memory.
-const BACKUP_PARTS_IN_FLIGHT: usize = 2;
+const BACKUP_HEADING_BYTES: u64 = 256 << 10;
 
 /// An incomplete backup in a directory is deleted if nobody has written to it for this time.
 pub(crate) const BACKUP_ABANDONED: Duration = Duration::from_secs(3600);
@@ -63,6 +48,9 @@ const S3: &str = "s3://";
 #[derive(Clone, Debug)]
 pub struct BackupStore {
     store: Arc<dyn ObjectStore>,
+    uploader: Arc<Uploader>,
+    /// For how long a download resumes. A file is read only once.
+    retry_max: Duration,
     prefix: ObjectPath,
     /// Files can be opened there.
     directory: Option<PathBuf>,
@@ -80,7 +68,13 @@ pub struct BackupFolder {
 pub(super) enum Stored {
     Whole(Checked),
     /// It needs another key, or a newer release.
-    Unreadable(BadBackup),
+    Unreadable,
+}
+
+/// A complete download that is not a whole backup.
+struct Damaged {
+    reason: BadBackup,
+    received: Received,
 }
 
 fn is_unreadable(bad: &BadBackup) -> bool {
@@ -102,33 +96,53 @@ impl BackupStore {
             let created = permissions::create_directory(Path::new(address));
             created.with_context(|| format!("create {address}"))?;
         }
-        BackupStore::open(address, timeouts)
+        BackupStore::connect(address, timeouts, |text| tracing::warn!("{text}"))
     }
 
-    /// Opens a store that exists.
+    /// Opens a store that exists, for a command.
     ///
     /// # Errors
     /// It is not an address, or the directory does not exist.
     pub fn open(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
+        let warn = |text: &str| drop(writeln!(std::io::stderr(), "warning: {text}"));
+        BackupStore::connect(address, timeouts, warn)
+    }
+
+    fn connect(address: &str, timeouts: StoreTimeouts, warn: fn(&str)) -> Result<BackupStore> {
         let Some(place) = address.strip_prefix(S3) else {
             ensure!(Path::new(address).is_dir(), "there is no folder {address}");
             let files = LocalFileSystem::new_with_prefix(address)?.with_fsync(true);
-            let (store, directory) = (Arc::new(files), Some(address.into()));
-            return Ok(BackupStore { store, prefix: ObjectPath::default(), directory });
+            let store: Arc<dyn ObjectStore> = Arc::new(files);
+            return Ok(BackupStore {
+                uploader: Uploader::new(Arc::clone(&store), Arc::clone(&store)).into(),
+                store,
+                retry_max: Duration::ZERO,
+                prefix: ObjectPath::default(),
+                directory: Some(address.into()),
+            });
         };
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         if bucket.is_empty() {
             bail!("{address} has no bucket");
         }
-        let store = AmazonS3Builder::from_env()
+
+        let connector = Connector::new(timeouts.answer, Proxies::from_env());
+        let builder = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
-            .with_http_connector(Connector::new(timeouts.answer, Proxies::from_env()))
-            .with_retry(RetryConfig { retry_timeout: timeouts.retry, ..RetryConfig::default() })
+            .with_http_connector(RetryConnector { connector, time_max: timeouts.retry, warn })
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             // Not every store can delete several objects with one request.
-            .with_disable_bulk_delete(true)
-            .build()?;
-        let prefix = ObjectPath::parse(prefix.trim_end_matches('/'))?;
-        Ok(BackupStore { store: Arc::new(store), prefix, directory: None })
+            .with_disable_bulk_delete(true);
+        let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?;
+        let store: Arc<dyn ObjectStore> = Arc::new(builder.build()?);
+
+        Ok(BackupStore {
+            uploader: Uploader::new(Arc::clone(&store), Arc::new(with_checksums)).into(),
+            store,
+            retry_max: timeouts.retry,
+            prefix: ObjectPath::parse(prefix.trim_end_matches('/'))?,
+            directory: None,
+        })
     }
 
     /// The clusters that have backups, and the ids of tenants that look like clusters.
@@ -209,10 +223,7 @@ impl BackupFolder {
     }
 
     pub(super) async fn write_label(&self, label: &KeyspaceLabel) -> Result<()> {
-        let put = async |path: &ObjectPath| {
-            self.store.store.put(path, PutPayload::new()).await?;
-            Ok(())
-        };
+        let put = async |path: &ObjectPath| self.store.uploader.put(path, PutPayload::new()).await;
         self.write_private(&label.to_string(), put).await
     }
 
@@ -241,53 +252,12 @@ impl BackupFolder {
         checkpoint: CheckpointWriter,
         master: Option<&MasterKeys>,
     ) -> Result<()> {
-        let path = self.path_of(name);
         let content = BackupContent::new(name, checkpoint, master)?;
-        self.write_private(&name.to_string(), async |path| self.upload(path, content).await)
-            .await?;
-        let checked = match self.check(name, master).await {
-            Ok(Stored::Whole(_)) => return Ok(()),
-            // The key is the one that it was written with.
-            Ok(Stored::Unreadable(error)) => Err(error).with_context(|| format!("check {path}")),
-            // Another writer may have read it meanwhile, and continue it. Who continues an increment checks it before.
-            Err(error) if !name.is_full() => return Err(error),
-            Err(error) => Err(error),
-        };
-        if let Err(error) = self.delete(name).await {
-            tracing::warn!("a backup that was not checked remains in the store: {error:#}");
-        }
-        checked
-    }
+        let upload = async |path: &ObjectPath| self.store.uploader.upload(path, content).await;
+        self.write_private(&name.to_string(), upload).await?;
 
-    async fn upload(&self, path: &ObjectPath, mut content: BackupContent) -> Result<()> {
-        let total_bytes = content.total_bytes();
-        let part_bytes = (total_bytes / BACKUP_PARTS_MAX).max(BACKUP_PART_BYTES);
-        if total_bytes < part_bytes {
-            let mut chunks = Vec::new();
-            while let Some(chunk) = content.next_chunk()? {
-                chunks.push(chunk);
-            }
-            self.store.store.put(path, PutPayload::from_iter(chunks)).await?;
-            return Ok(());
-        }
-        let upload = self.store.store.put_multipart(path).await?;
-        let part_bytes = usize::try_from(part_bytes).unwrap_or(usize::MAX);
-        let mut upload = WriteMultipart::new_with_chunk_size(upload, part_bytes);
-        let mut send = async || -> Result<()> {
-            while let Some(chunk) = content.next_chunk()? {
-                upload.wait_for_capacity(BACKUP_PARTS_IN_FLIGHT).await?;
-                upload.put(chunk);
-            }
-            Ok(())
-        };
-        let sent = send().await;
-        if let Err(error) = sent {
-            // The first error says more than one about the parts that remain.
-            drop(upload.abort().await);
-            return Err(error);
-        }
-        upload.finish().await?;
-        Ok(())
+        // It was written by this release and with this key, so every complaint means damage.
+        self.check_for(|_| true, name, master).await.map(drop)
     }
 
     /// Reads a backup. If it is damaged, it is deleted, so that none continues it. One of a newer release is not damaged.
@@ -296,25 +266,46 @@ impl BackupFolder {
         name: &BackupName,
         master: Option<&MasterKeys>,
     ) -> Result<Stored> {
+        self.check_for(|bad| !is_unreadable(bad), name, master).await
+    }
+
+    /// Damage is proved by two downloads with the same bytes, as many as the store lists. Anything
+    /// less may be a fault of the network or of a proxy.
+    async fn check_for(
+        &self,
+        is_damage: fn(&BadBackup) -> bool,
+        name: &BackupName,
+        master: Option<&MasterKeys>,
+    ) -> Result<Stored> {
         let path = self.path_of(name);
-        let read = async || {
-            self.read(&path, master, None, usize::MAX)
-                .await
-                .with_context(|| format!("check {path}"))
+        let attempt = async || -> Result<Result<Stored, Damaged>> {
+            let mut download = self.begin_download(&path).await?;
+            let reason = match read(&mut download, master, None, u64::MAX).await? {
+                Ok(checked) => return Ok(Ok(Stored::Whole(checked))),
+                Err(bad) if !is_damage(&bad) => return Ok(Ok(Stored::Unreadable)),
+                Err(bad) => bad,
+            };
+
+            while download.next().await?.is_some() {}
+            Ok(Err(Damaged { reason, received: download.received }))
         };
-        let mut backup = read().await?;
-        if backup.is_err() {
-            // Perhaps only the answer of the store was damaged.
-            backup = read().await?;
+        let attempt = async || attempt().await.with_context(|| format!("check {path}"));
+
+        let first = match attempt().await? {
+            Ok(whole @ Stored::Whole(_)) => return Ok(whole),
+            other => other.err().map(|damaged| damaged.received),
+        };
+        let Damaged { reason, received } = match attempt().await? {
+            Ok(stored) => return Ok(stored),
+            Err(damaged) => damaged,
+        };
+
+        if first != Some(received) || self.sizes_bytes().await?.get(name) != Some(&received.bytes) {
+            return Err(reason)
+                .with_context(|| format!("{path} was damaged on its way from the store"));
         }
-        match backup {
-            Ok(checked) => Ok(Stored::Whole(checked)),
-            Err(bad) if is_unreadable(&bad) => Ok(Stored::Unreadable(bad)),
-            Err(bad) => {
-                self.delete(name).await?;
-                Err(bad).with_context(|| format!("{path} was damaged, and is deleted"))
-            }
-        }
+        self.delete(name).await?;
+        Err(reason).with_context(|| format!("{path} was damaged, and is deleted"))
     }
 
     /// Reads a backup, and never deletes it. `None` if it is damaged, or needs another key or a newer release.
@@ -324,7 +315,7 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<Option<Checked>> {
         let path = self.path_of(name);
-        let read = self.read(&path, master, None, usize::MAX).await;
+        let read = self.read(&path, master, None, u64::MAX).await;
         Ok(read.with_context(|| format!("read {path}"))?.ok())
     }
 
@@ -336,7 +327,7 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<Result<Option<Record>, BadBackup>> {
         let path = self.path_of(name);
-        let read = self.read(&path, master, Some(key), usize::MAX).await;
+        let read = self.read(&path, master, Some(key), u64::MAX).await;
         Ok(read.with_context(|| format!("read {path}"))?.map(|checked| checked.newest))
     }
 
@@ -351,31 +342,18 @@ impl BackupFolder {
         Ok(read.with_context(|| format!("read {path}"))?.is_err_and(|bad| is_unreadable(&bad)))
     }
 
-    /// Checks a backup. If it has more than `bytes_max`, the check ends early, and finds no newest change.
     async fn read(
         &self,
         path: &ObjectPath,
         master: Option<&MasterKeys>,
         key: Option<&[u8]>,
-        bytes_max: usize,
+        bytes_max: u64,
     ) -> Result<Result<Checked, BadBackup>> {
-        let stored = self.store.store.get(path).await?;
-        let mut check = BackupCheck::new(stored.meta.size, master);
-        if let Some(key) = key {
-            check.look_for(key);
-        }
-        let mut content = blocks(stored);
-        let mut read_bytes = 0;
-        while let Some(bytes) = content.try_next().await? {
-            if read_bytes > bytes_max {
-                return Ok(Ok(Checked::default()));
-            }
-            read_bytes += bytes.len();
-            if let Err(bad) = check.push(&bytes) {
-                return Ok(Err(bad));
-            }
-        }
-        Ok(check.finish())
+        read(&mut self.begin_download(path).await?, master, key, bytes_max).await
+    }
+
+    async fn begin_download(&self, path: &ObjectPath) -> Result<Download<'_>> {
+        Download::begin(&*self.store.store, path, self.store.retry_max).await
     }
 
     pub(super) async fn delete(&self, name: &BackupName) -> Result<()> {
@@ -418,16 +396,6 @@ impl BackupFolder {
         Some(self.directory()?.join(name.to_string()))
     }
 
-    /// The size of a backup.
-    ///
-    /// # Errors
-    /// It cannot be found.
-    pub async fn size_bytes(&self, name: &BackupName) -> Result<u64> {
-        let path = self.path_of(name);
-        let found = self.store.store.head(&path).await;
-        Ok(found.with_context(|| format!("look for {path}"))?.size)
-    }
-
     /// The sizes of all backups.
     pub(crate) async fn sizes_bytes(&self) -> Result<BTreeMap<BackupName, u64>> {
         let folder = self.path();
@@ -447,15 +415,14 @@ impl BackupFolder {
         &self,
         name: &BackupName,
         file: &Path,
-        report: &mut dyn FnMut(u64),
+        report: &dyn Fn(u64),
     ) -> Result<()> {
         let path = self.path_of(name);
-        let mut copy = async || -> Result<()> {
-            let mut content = blocks(self.store.store.get(&path).await?);
+        let copy = async || -> Result<()> {
+            let mut content = self.begin_download(&path).await?;
             // Nobody else needs this thread.
             let mut file = std::fs::File::create(file)?;
-            while let Some(bytes) = content.next().await {
-                let bytes = bytes?;
+            while let Some(bytes) = content.next().await? {
                 file.write_all(&bytes)?;
                 report(bytes.len() as u64);
             }
@@ -465,29 +432,23 @@ impl BackupFolder {
     }
 }
 
-/// The content of a whole object. The stream of the library reads a file in blocks of only 8 KiB.
-fn blocks(stored: GetResult) -> BoxStream<'static, Result<Bytes>> {
-    let GetResultPayload::File(file, _) = stored.payload else {
-        return stored.into_stream().err_into().boxed();
-    };
-    let read = |file: std::fs::File| {
-        let mut block = Vec::with_capacity(BACKUP_BLOCK_BYTES);
-        (&file).take(BACKUP_BLOCK_BYTES as u64).read_to_end(&mut block)?;
-        anyhow::Ok((!block.is_empty()).then(|| (Bytes::from(block), file)))
-    };
-    let next = move |file| async move { tokio::task::spawn_blocking(move || read(file)).await? };
-    stream::try_unfold(file, next).boxed()
-}
+/// Checks a backup. If it has more than `bytes_max`, the check ends early, and finds no newest change.
+async fn read(
+    download: &mut Download<'_>,
+    master: Option<&MasterKeys>,
+    key: Option<&[u8]>,
+    bytes_max: u64,
+) -> Result<Result<Checked, BadBackup>> {
+    let mut check = BackupCheck::new(download.size_bytes(), master);
+    if let Some(key) = key {
+        check.look_for(key);
+    }
 
-#[tokio::test]
-async fn a_file_is_read_in_large_blocks() {
-    let folder = tempfile::tempdir().expect("make a directory");
-    let content = b"12345".repeat(BACKUP_BLOCK_BYTES / 2);
-    std::fs::write(folder.path().join("backup"), &content).expect("write a file");
-    let store = LocalFileSystem::new_with_prefix(folder.path()).expect("it exists");
-
-    let stored = store.get(&"backup".into()).await.expect("it exists");
-    let read: Vec<Bytes> = blocks(stored).try_collect().await.expect("it is readable");
-    assert_eq!(read.len(), 3);
-    assert!(read.concat() == content);
+    while download.received.bytes <= bytes_max {
+        let Some(bytes) = download.next().await? else { return Ok(check.finish()) };
+        if let Err(bad) = check.push(&bytes) {
+            return Ok(Err(bad));
+        }
+    }
+    Ok(Ok(Checked::default()))
 }

@@ -11,6 +11,7 @@
 mod choice;
 mod contents;
 pub(crate) mod list;
+mod one_history;
 mod reading;
 mod selection;
 mod tenants;
@@ -84,8 +85,11 @@ impl Archive {
         let named = labels.map(|label| (label.name.as_str(), label.directory())).collect();
         let selection = self.select(&reading, cluster, named, Scope::Cluster)?;
         let backups = reading.list(cluster)?;
-        let plan = Plan::new(&selection.filter(cluster, &backups), self.moment)?;
-        let mut opened = reading.open(cluster, &plan, report)?;
+        let mut warning = None;
+        let selected = selection
+            .filter_or_warn(DEFAULT_NAME, cluster, &backups, |text| warning = Some(text))?;
+        let plan = Plan::new(&selected, self.moment)?;
+        let mut opened = Opened { warning, ..reading.open(cluster, &plan, report)? };
         opened.newest.extend(newest(&backups).map(|newest| (KeyspaceId::DEFAULT, newest)));
         warn_of_branches(&mut opened, DEFAULT_NAME, &backups, &plan);
         let moment = moment_of_tenants(self.moment, &backups, &plan.tables);
@@ -122,7 +126,12 @@ impl Archive {
         let cluster = self.cluster.map_or_else(|| contents.only_cluster(&self.address), Ok)?;
         let directories = contents.directories_of(cluster, name)?;
         let has_several = directories.len() > 1;
-        let named = directories.iter().map(|directory| (name, *directory)).collect();
+        let mut named: Vec<_> = directories.iter().map(|directory| (name, *directory)).collect();
+        if self.branch.is_given() {
+            // The number may be that of another tenant's branch.
+            let others = contents.tenants_of(cluster).filter(|label| label.name != name);
+            named.extend(others.map(|label| (label.name.as_str(), label.directory())));
+        }
         let selection = self.select(&reading, cluster, named, Scope::Keyspace(name))?;
         let listed =
             directories.into_iter().map(|directory| Ok((directory, reading.list(directory)?)));

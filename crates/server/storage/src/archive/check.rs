@@ -31,7 +31,7 @@ enum Stored {
 }
 
 /// What a whole backup says about its history.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Checked {
     /// Its newest change; `None` if it has none.
     pub newest: Option<Record>,

@@ -15,10 +15,10 @@ use testkit::programs::metastore;
 
 use crate::process::s3::{Fault, S3};
 
-const STORE: &str = "s3://bucket/some/folder";
+pub(super) const STORE: &str = "s3://bucket/some/folder";
 
 /// Waits until the backups contain this revision.
-fn wait_for(s3: &S3, revision: i64) {
+pub(super) fn wait_for(s3: &S3, revision: i64) {
     let deadline = Instant::now() + PATIENCE;
     let is_there = |key: &String| {
         let name = key.rsplit('/').next().and_then(|name| name.split('-').next());
@@ -44,11 +44,11 @@ fn output(mut command: Command) -> String {
     String::from_utf8(text).expect("a text")
 }
 
-fn start(s3: &S3, flags: &[&str]) -> Member {
+pub(super) fn start(s3: &S3, flags: &[&str]) -> Member {
     Setup::new().flags(flags).envs(s3.variables()).start()
 }
 
-fn snapshot(s3: &S3, folder: &Path, words: &str) -> String {
+pub(super) fn snapshot(s3: &S3, folder: &Path, words: &str) -> String {
     let mut command = bare(metastore(), folder);
     command.arg("snapshot").args(words.split_whitespace()).envs(s3.variables());
     output(command)

@@ -142,6 +142,35 @@ fn an_old_copy_takes_neither_the_tokens_nor_the_backups_of_what_it_has_lost() {
 }
 
 #[test]
+fn a_branch_leaves_out_what_another_history_has_added_to_an_idle_keyspace() {
+    let keyspaces = ["default", "shop", "blog"];
+    for busy in ["default", "shop"] {
+        let mut member = member();
+        member.serve();
+        create(&member, "shop", "nobody");
+        create(&member, "blog", "nobody");
+        keyspaces.iter().for_each(|keyspace| save(&member, keyspace, "common"));
+
+        // A restart would save the idle keyspaces again.
+        member.pause();
+        shell(member.folder(), "cp -a data old");
+        member.resume();
+        save(&member, busy, "first-history");
+
+        restart_after(&mut member, "rm -r data; mv old data");
+        keyspaces.iter().for_each(|keyspace| save(&member, keyspace, "second-history"));
+        member.stop();
+
+        let first = keyspaces.map(|it| if it == busy { "first-history" } else { "common" });
+        assert_eq!(restore_from(&member, "store --branch 0", keyspaces).1, first);
+        assert_eq!(restore_from(&member, "store --branch 1", keyspaces).1, ["second-history"; 3]);
+
+        let keys = snapshot(&member, "keys store --keyspace blog --branch 0").expect("the keys");
+        assert!(keys.contains("common"), "{keys}");
+    }
+}
+
+#[test]
 fn a_watch_with_a_token_of_a_lost_revision_ends_with_its_password() {
     let mut member = member();
     member.serve();

@@ -71,7 +71,7 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
 }
 
 /// The most memory that the process has had, without the pages of its program, which the kernel can take back.
-fn peak_bytes(process: u32) -> u64 {
+pub(super) fn peak_bytes(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
     let bytes = |name: &str| -> u64 {
         let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("it is there");

@@ -9,15 +9,17 @@
 //! Requests without a signature are refused. A test can let it fail: see [`Fault`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::fmt::Write as _;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
@@ -41,7 +43,28 @@ pub(crate) enum Fault {
     Full,
     /// It stores other bytes than it gets.
     Damage,
+    /// It rejects an upload without a checksum.
+    ObjectLock,
+    /// Every download breaks off.
+    BrokenDownloads,
+    /// A proxy passes half of each object off as the whole.
+    ShortDownloads,
+    /// Every request fails once.
+    Once(Failure),
+    /// Every response is late.
+    Far,
 }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Unavailable,
+    /// This and the following ones strike after the request was executed.
+    LostResponse,
+    BrokenBody,
+    Silence,
+}
+
+type Body = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 
 #[derive(Default)]
 struct Content {
@@ -53,6 +76,10 @@ struct Content {
     parts: BTreeMap<(String, u32), Bytes>,
     /// Objects that were written in parts.
     joined: usize,
+    /// The requests that have failed once, and were not repeated yet.
+    failed: BTreeSet<String>,
+    waiting_requests: usize,
+    waiting_requests_max: usize,
 }
 
 impl S3 {
@@ -100,6 +127,11 @@ impl S3 {
         self.content.lock().expect("nobody panics with it").faults
     }
 
+    /// The most requests that have waited for [`Fault::Far`] at the same time.
+    pub(crate) fn waiting_requests_max(&self) -> usize {
+        self.content.lock().expect("nobody panics with it").waiting_requests_max
+    }
+
     async fn serve(self, listener: std::net::TcpListener) {
         let listener = TcpListener::from_std(listener).expect("a socket");
         loop {
@@ -107,13 +139,64 @@ impl S3 {
             let s3 = self.clone();
             let service = service_fn(move |request| {
                 let s3 = s3.clone();
-                async move { Ok::<_, Infallible>(s3.answer(request).await) }
+                async move { s3.answer_or_fail(request).await }
             });
             let connection = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
             // A killed client breaks its connection.
             tokio::spawn(async { drop(connection.await) });
         }
+    }
+
+    async fn answer_or_fail(&self, request: Request<Incoming>) -> io::Result<Response<Body>> {
+        let fault = self.content.lock().expect("nobody panics with it").fault_of(&request);
+        let range = request.headers().get("range").cloned();
+        let response = match fault {
+            Some(Fault::Once(Failure::Unavailable)) => {
+                reject(request, StatusCode::SERVICE_UNAVAILABLE).await
+            }
+            Some(Fault::ObjectLock) => reject(request, StatusCode::BAD_REQUEST).await,
+            _ => self.answer(request).await,
+        };
+
+        let (mut head, body) = response.into_parts();
+        let mut body = body.collect().await.expect("it is in memory").to_bytes();
+        if let Some(range) = range {
+            let range = &range.to_str().expect("text")["bytes=".len()..];
+            let content_range = format!("bytes {range}/{}", body.len());
+            head.headers.insert("content-range", content_range.parse().expect("a header"));
+            head.status = StatusCode::PARTIAL_CONTENT;
+            body = body
+                .split_off(range.split_once('-').expect("a range").0.parse().expect("a number"));
+        }
+
+        let mut length = body.len();
+        match fault {
+            Some(Fault::Once(Failure::LostResponse)) => return Err(io::Error::other("a fault")),
+            Some(Fault::Once(Failure::Silence)) => std::future::pending().await,
+            Some(Fault::Once(Failure::BrokenBody) | Fault::BrokenDownloads) => {
+                body.truncate(length / 2)
+            }
+            Some(Fault::ShortDownloads) => {
+                length /= 2;
+                body.truncate(length);
+            }
+            Some(Fault::Far) => {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                self.content.lock().expect("nobody panics with it").waiting_requests -= 1;
+            }
+            _ => {}
+        }
+
+        // Only a body that is shorter than its length reaches the error, after it has been sent.
+        head.headers.insert("content-length", length.into());
+        let broken = stream::once(async {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Err(io::Error::other("a fault"))
+        });
+        let broken = broken.take(usize::from(body.len() < length));
+        let frames = stream::iter([Ok(Frame::data(body))]).chain(broken);
+        Ok(Response::from_parts(head, StreamBody::new(frames.boxed())))
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
@@ -138,6 +221,28 @@ impl S3 {
 }
 
 impl Content {
+    fn fault_of(&mut self, request: &Request<Incoming>) -> Option<Fault> {
+        let line = format!("{} {}", request.method(), request.uri());
+        let strikes = match self.fault? {
+            Fault::Full | Fault::Damage => false,
+            Fault::ObjectLock => {
+                line.starts_with("PUT") && !request.headers().contains_key("x-amz-checksum-sha256")
+            }
+            Fault::BrokenDownloads | Fault::ShortDownloads => {
+                line.starts_with("GET") && !line.contains('?')
+            }
+            Fault::Once(_) => !self.failed.remove(&line) && self.failed.insert(line),
+            Fault::Far => {
+                self.waiting_requests += 1;
+                self.waiting_requests_max = self.waiting_requests_max.max(self.waiting_requests);
+                true
+            }
+        };
+
+        self.faults += usize::from(strikes);
+        self.fault.filter(|_| strikes)
+    }
+
     fn list(&self, query: &BTreeMap<String, String>) -> Response<Full<Bytes>> {
         let text = |name| query.get(name).map_or("", String::as_str);
         let after = text("start-after").max(text("continuation-token"));
@@ -178,16 +283,15 @@ impl Content {
         mut body: Bytes,
     ) -> Response<Full<Bytes>> {
         let key = key.to_owned();
-        if let Some(fault) = self.fault.filter(|_| *method == Method::PUT) {
+        if matches!(self.fault, Some(Fault::Full | Fault::Damage)) && *method == Method::PUT {
             self.faults += 1;
-            match fault {
-                Fault::Full => return status(StatusCode::FORBIDDEN),
-                Fault::Damage => {
-                    let mut bytes = body.to_vec();
-                    bytes[100] ^= 1;
-                    body = bytes.into();
-                }
+            if self.fault == Some(Fault::Full) {
+                return status(StatusCode::FORBIDDEN);
             }
+
+            let mut bytes = body.to_vec();
+            bytes[100] ^= 1;
+            body = bytes.into();
         }
         match *method {
             Method::PUT => {
@@ -203,6 +307,9 @@ impl Content {
             Method::POST if query.contains_key("uploads") => {
                 let xml = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
                 Response::new(Full::from(xml))
+            }
+            _ if query.contains_key("uploadId") && self.parts.keys().all(|(of, _)| *of != key) => {
+                status(StatusCode::NOT_FOUND)
             }
             Method::POST => {
                 let parts = std::mem::take(&mut self.parts);
@@ -227,6 +334,11 @@ impl Content {
                 .map_or_else(|| status(StatusCode::NOT_FOUND), |object| found(object.clone())),
         }
     }
+}
+
+async fn reject(request: Request<Incoming>, code: StatusCode) -> Response<Full<Bytes>> {
+    let _ = request.into_body().collect().await;
+    status(code)
 }
 
 fn status(status: StatusCode) -> Response<Full<Bytes>> {

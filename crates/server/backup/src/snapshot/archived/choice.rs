@@ -33,6 +33,16 @@ pub(super) struct Candidate {
     pub(super) histories: Vec<Branch>,
     /// Whether it can restore the wanted moment.
     pub(super) has_moment: bool,
+    /// `None` without `--branch`, and if only its number can tell.
+    pub(super) share: Option<Share>,
+}
+
+/// The backups of a branch that belong to the history that `--branch` names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Share {
+    All,
+    Through(BackupName),
+    Nothing,
 }
 
 /// What a command reads.
@@ -147,6 +157,29 @@ impl Wanted {
         *self != Wanted::default()
     }
 
+    /// The branch that the number names: that of `default` if it has several, or else that of the
+    /// keyspace which is read, or else that of the tenant which has left it first.
+    pub(super) fn named<'a>(
+        &self,
+        all: &'a [Candidate],
+        scope: Scope<'_>,
+    ) -> Option<&'a Candidate> {
+        let has_rival = |it: &&Candidate| {
+            all.iter()
+                .any(|other| other.keyspace == it.keyspace && other.end.branch != it.end.branch)
+        };
+        let numbered = all.iter().filter(|it| Some(it.end.branch) == self.history);
+
+        numbered
+            .filter(|it| !self.names_tenant(&it.keyspace))
+            .filter(has_rival)
+            .min_by_key(|it| (it.keyspace != DEFAULT_NAME, !scope.includes(it), it.end.time_ms))
+    }
+
+    pub(super) fn names_tenant(&self, name: &str) -> bool {
+        self.of_tenants.contains_key(name)
+    }
+
     /// Removes the candidates of one keyspace that the flag rules out.
     fn narrow(&self, name: &str, candidates: &mut Vec<&Candidate>, has_histories: bool) {
         let has_branches = candidates.iter().any(|it| it.end.branch != candidates[0].end.branch);
@@ -163,17 +196,41 @@ impl Wanted {
                     candidates.retain(|it| own.contains(&it.directory));
                 }
             }
-            (None, Some(history)) if has_histories => {
-                candidates.retain(|it| it.belongs_to(history))
-            }
-            // Only tenants have diverged, so the number is theirs.
-            (None, Some(branch)) if has_branches => candidates.retain(|it| it.end.branch == branch),
-            (None, _) => {}
+            (None, Some(branch)) => candidates.retain(|it| match it.share {
+                Some(share) => share != Share::Nothing,
+                None if has_histories => it.belongs_to(branch),
+                // Only tenants have diverged, so the number is theirs.
+                None => !has_branches || it.end.branch == branch,
+            }),
+            (None, None) => {}
+        }
+    }
+}
+
+impl Scope<'_> {
+    pub(super) fn includes(self, candidate: &Candidate) -> bool {
+        match self {
+            Scope::Cluster => true,
+            Scope::Keyspace(name) => name == candidate.keyspace,
         }
     }
 }
 
 impl Candidate {
+    /// The newest of its backups that may be read.
+    fn last(&self) -> BackupName {
+        if let Some(Share::Through(last)) = self.share { last } else { self.end }
+    }
+
+    /// The `backups` of its directory that may be read.
+    pub(super) fn select(&self, backups: &[BackupName]) -> Vec<BackupName> {
+        let mut own = self.end.branch.select(backups);
+        if let Some(Share::Through(last)) = self.share {
+            own.retain(|name| (name.revision, name.time_ms) <= (last.revision, last.time_ms));
+        }
+        own
+    }
+
     fn belongs_to(&self, history: Branch) -> bool {
         self.histories.contains(&history)
     }
@@ -185,8 +242,8 @@ impl Candidate {
         let is_replaced = self.directory != taken.directory
             && self.histories.iter().any(|history| taken.belongs_to(*history));
         !is_replaced
-            && self.end.time_ms <= taken.end.time_ms
-            && self.end.revision > taken.end.revision
+            && self.last().time_ms <= taken.last().time_ms
+            && self.last().revision > taken.last().revision
     }
 }
 
@@ -215,6 +272,7 @@ mod tests {
                     branch,
                 },
                 histories: vec![Branch(history)],
+                share: None,
                 has_moment: !matches!(moment, Moment::Revision(wanted) if wanted > revision),
             });
         }

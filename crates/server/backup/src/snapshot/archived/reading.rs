@@ -1,5 +1,6 @@
 //! Opens the backups of a plan. Those in S3 are copied to the disk first.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use state::ClusterId;
 use storage::archive::{ArchivedState, BackupName, Checked, Plan};
 use storage::encryption::MasterKeys;
@@ -20,6 +22,9 @@ use crate::archive::store::BackupStore;
 use crate::snapshot::opened::Opened;
 use crate::stopped::Copies;
 
+/// Downloads at the same time. The 8,640 increments of a day then take 270 round trips.
+const DOWNLOADS_MAX: usize = 32;
+
 pub(super) struct Reading<'a> {
     runtime: Runtime,
     store: BackupStore,
@@ -27,6 +32,8 @@ pub(super) struct Reading<'a> {
     /// What the command creates. The copies are put beside it.
     target: &'a Path,
     copies: Option<Copies>,
+    /// The results of [`Reading::inspect`], which may read a full backup.
+    inspected: RefCell<BTreeMap<(ClusterId, BackupName), Option<Checked>>>,
 }
 
 impl<'a> Reading<'a> {
@@ -36,7 +43,7 @@ impl<'a> Reading<'a> {
         master: Option<&'a MasterKeys>,
         target: &'a Path,
     ) -> Reading<'a> {
-        Reading { runtime, store, master, target, copies: None }
+        Reading { runtime, store, master, target, copies: None, inspected: RefCell::default() }
     }
 
     pub(super) fn contents(&self) -> Result<Contents> {
@@ -60,7 +67,14 @@ impl<'a> Reading<'a> {
         directory: ClusterId,
         name: &BackupName,
     ) -> Result<Option<Checked>> {
-        task::block_on(&self.runtime, self.store.folder(directory).inspect(name, self.master))
+        if let Some(checked) = self.inspected.borrow().get(&(directory, *name)) {
+            return Ok(checked.clone());
+        }
+
+        let folder = self.store.folder(directory);
+        let checked = task::block_on(&self.runtime, folder.inspect(name, self.master))?;
+        self.inspected.borrow_mut().insert((directory, *name), checked.clone());
+        Ok(checked)
     }
 
     /// The backups of a tenant, unless those in its directory are of another one.
@@ -82,17 +96,21 @@ impl<'a> Reading<'a> {
         names.push(plan.tables);
         names.sort();
         names.dedup();
-        let sizes = names.iter().map(|name| task::block_on(&self.runtime, folder.size_bytes(name)));
-        let size_bytes = sizes.sum::<Result<u64>>()?;
+        let sizes = self.sizes_bytes(directory)?;
+        let size_bytes = names.iter().filter_map(|name| sizes.get(name)).sum();
         let is_remote = folder.file(&plan.tables).is_none();
         let copies = if is_remote { self.directory_of_copies()? } else { PathBuf::new() };
         // Backups of two keyspaces may have the same name.
         let copy = |name: &BackupName| copies.join(format!("{:016x}-{name}", directory.0));
         if is_remote {
-            let mut report = counter("copy", size_bytes, report);
-            for name in &names {
-                task::block_on(&self.runtime, folder.download(name, &copy(name), &mut report))?;
-            }
+            let report = RefCell::new(counter("copy", size_bytes, report));
+            let report = |bytes| report.borrow_mut()(bytes);
+            let download = async |name| folder.download(name, &copy(name), &report).await;
+            let downloads = stream::iter(&names).map(Ok);
+            task::block_on(
+                &self.runtime,
+                downloads.try_for_each_concurrent(DOWNLOADS_MAX, download),
+            )?;
         }
         let path = |name: &BackupName| folder.file(name).unwrap_or_else(|| copy(name));
         let mut report = counter("check", size_bytes, report);

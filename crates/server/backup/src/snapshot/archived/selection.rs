@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::fmt::Write as _;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use conventions::size;
 use state::ClusterId;
 use state::catalog::DEFAULT_NAME;
 use storage::archive::{BackupName, Branch, Moment, Plan, branches};
 
 use super::choice::{Candidate, ChoiceError, Scope, Wanted, choose};
+use super::one_history::assign_shares;
 use super::reading::Reading;
 use super::time;
 
@@ -42,13 +43,22 @@ impl Selection {
                 directory,
                 end,
                 histories: vec![end.branch],
+                share: None,
                 // A gap in the last branch is an error, and no reason to take an older one.
                 has_moment: moment == Moment::Newest
                     || Plan::new(&end.branch.select(&backups), moment).is_ok(),
             }));
         }
         all.sort_by_key(|it| Reverse((it.end.time_ms, it.end.branch)));
+
+        let named = wanted.named(&all, scope).cloned();
+        all.retain(|it| it.keyspace == DEFAULT_NAME || scope.includes(it));
         assign_histories(reading, &mut all)?;
+        if let Some(named) = named {
+            let following = all.iter_mut().filter(|it| !wanted.names_tenant(&it.keyspace));
+            assign_shares(reading, &named, following)?;
+        }
+
         match choose(&all, wanted, scope, moment) {
             Ok(chosen) => {
                 Ok(Selection { chosen: Some(chosen.into_iter().cloned().collect()), is_explicit })
@@ -61,7 +71,32 @@ impl Selection {
     pub(super) fn filter(&self, directory: ClusterId, backups: &[BackupName]) -> Vec<BackupName> {
         let Some(chosen) = &self.chosen else { return backups.to_vec() };
         let here = chosen.iter().filter(|it| it.directory == directory);
-        here.flat_map(|it| it.end.branch.select(backups)).collect()
+        here.flat_map(|it| it.select(backups)).collect()
+    }
+
+    /// The same for a keyspace that a restore of the cluster needs. Another history may have
+    /// continued its only branch, and the backups from before may have expired.
+    pub(super) fn filter_or_warn(
+        &self,
+        name: &str,
+        directory: ClusterId,
+        backups: &[BackupName],
+        warn: impl FnOnce(String),
+    ) -> Result<Vec<BackupName>> {
+        let selected = self.filter(directory, backups);
+        if !selected.is_empty() || backups.is_empty() {
+            return Ok(selected);
+        }
+        if self.is_explicit {
+            ensure!(
+                branches(backups).len() == 1,
+                "keyspace {name} has no branch that belongs to the chosen one: add its own from `metastore snapshot list`, as in --branch N,{name}=M"
+            );
+            warn(format!(
+                "the last backups of keyspace {name} may be of another history: --time chooses an earlier state"
+            ));
+        }
+        Ok(backups.to_vec())
     }
 }
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use state::catalog::{Catalog, Definition};
 use state::engine::EngineView;
 use state::{ClusterId, KeyspaceId};
-use storage::archive::{BackupName, Moment, Plan, PlanError, branches};
+use storage::archive::{Moment, Plan, PlanError};
 use storage::restore::Progress;
 
 use super::contents::Contents;
@@ -78,7 +78,8 @@ impl Tenants<'_> {
                 .tenants_of(self.cluster)
                 .any(|it| it.directory() == directory && it.name == *name)
         };
-        let selected = self.select(name, directory, &backups, default)?;
+        let selected =
+            self.selection.filter_or_warn(name, directory, &backups, |text| default.warn(&text))?;
         let plan = match Plan::new(&selected, self.moment) {
             // Its earlier backups may have expired.
             Err(PlanError::TooEarly) => bail!(
@@ -102,29 +103,5 @@ impl Tenants<'_> {
         };
         warn_of_branches(default, name, &backups, &plan);
         Ok(Some(reading.open(directory, &plan, report).map_err(with_name)?.view()))
-    }
-
-    /// The backups in the chosen history. Another history may have continued the only branch of a tenant that was idle in this one.
-    fn select(
-        &self,
-        name: &str,
-        directory: ClusterId,
-        backups: &[BackupName],
-        default: &mut Opened,
-    ) -> Result<Vec<BackupName>> {
-        let selected = self.selection.filter(directory, backups);
-        if !selected.is_empty() || backups.is_empty() {
-            return Ok(selected);
-        }
-        if self.selection.is_explicit {
-            ensure!(
-                branches(backups).len() == 1,
-                "keyspace {name} has no branch that belongs to the chosen one: add its own from `metastore snapshot list`, as in --branch N,{name}=M"
-            );
-            default.warn(&format!(
-                "the last backups of keyspace {name} may be of another history: --time chooses an earlier state"
-            ));
-        }
-        Ok(backups.to_vec())
     }
 }
