@@ -199,6 +199,10 @@ impl Client {
     ///
     /// # Errors
     /// If all keys were refused together. After an error, [`Error::may_have_been_executed`] says whether some may be written.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, each key may still be changed, at most once. An atomic batch changes all
+    /// or none.
     pub async fn batch_put(&self, batch: BatchPut) -> Result<BatchResponse, Error> {
         let mut request = batch.0.clone();
         request.puts.iter_mut().for_each(|put| self.namespace.enter_key(&mut put.key));
@@ -223,6 +227,10 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::batch_put`].
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, each key may still be changed, at most once. An atomic batch changes all
+    /// or none.
     pub async fn batch_delete(&self, batch: BatchDelete) -> Result<BatchResponse, Error> {
         let mut request = batch.0.clone();
         request.keys.iter_mut().for_each(|key| self.namespace.enter_key(key));
@@ -249,6 +257,9 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::get`].
+    ///
+    /// # Cancel safety
+    /// It is cancel safe.
     pub async fn batch_get(&self, batch: BatchGet) -> Result<GetResponse, Error> {
         let mut request = batch.0.clone();
         request.keys.iter_mut().for_each(|key| self.namespace.enter_key(key));

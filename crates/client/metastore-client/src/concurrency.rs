@@ -29,6 +29,7 @@
 //! cancelled.
 
 mod barrier;
+mod consumer;
 mod double_barrier;
 mod election;
 mod mutex;

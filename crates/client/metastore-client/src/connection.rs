@@ -45,7 +45,7 @@ pub(crate) use requests::Requests;
 pub use rpc::Rpc;
 use rpc::request;
 pub(crate) use rpc::{Repeat, send};
-pub(crate) use task::Task;
+pub(crate) use task::{Resumable, Task};
 
 /// A login changes nothing if the user lacks a permission, so that more attempts are useless.
 const LOGINS_MAX: u32 = 3;
@@ -256,6 +256,8 @@ impl Connection {
         let failure = Failure::of(&status, endpoints_count);
         if failure.is_of_member() {
             endpoint.report(false);
+        } else if failure == Failure::TurnedAway {
+            endpoint.forget_keyspaces();
         }
 
         let next_attempt = Instant::now() + retries.pause.next(endpoints_count);
@@ -275,7 +277,7 @@ impl Connection {
         Ok(next_attempt)
     }
 
-    fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         later(Instant::now(), self.config.request_timeout)
     }
 }

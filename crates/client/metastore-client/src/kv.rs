@@ -4,6 +4,7 @@
 
 mod answers;
 mod key_range;
+mod page_source;
 mod pages;
 mod requests;
 

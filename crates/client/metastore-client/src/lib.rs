@@ -19,6 +19,8 @@
 //! | read, write and delete keys | [`Client::get`], [`Client::put`], [`Client::delete`] |
 //! | write or read many keys with one request | [`Client::batch_put`], [`Client::batch_get`] |
 //! | change several keys together, under conditions | [`Txn`] |
+//! | read, decide and write, again after a conflict | [`Client::transact`] |
+//! | read a range of any size | [`Client::get_stream`], [`Client::pages`] |
 //! | see every change | [`Client::watch`] |
 //! | keep a copy of a range | [`Client::mirror`] |
 //! | use a part of the keys as if it were all | [`Client::namespace`] |
@@ -31,7 +33,7 @@
 //! nothing can happen twice. Otherwise the caller gets an error that [says so](Error::may_have_been_executed).
 //!
 //! The client logs with `tracing`. Background tasks end when the values that need them are dropped, that of a session after a
-//! last request.
+//! last request, and that of a queue after it has returned the value of a cancelled call.
 
 #![warn(missing_docs)]
 

@@ -7,15 +7,17 @@
 //!                another member, from revision 8
 //! ```
 //!
-//! A watcher has no background task: events wait on the server until the program asks for them.
+//! A watcher reads nothing in the background: events wait on the server until the program asks for them.
 
 mod event;
 mod mirror;
 mod stream;
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::stream::{BoxStream, try_unfold};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 
@@ -24,7 +26,7 @@ pub use mirror::{Mirror, Update};
 use stream::WatchStream;
 
 use crate::client::Client;
-use crate::connection::Pause;
+use crate::connection::{Pause, Resumable};
 use crate::error::Error;
 use crate::kv::KeyRange;
 
@@ -137,15 +139,10 @@ impl<R: Into<KeyRange>> From<R> for Watch {
 
 /// A running watch. See [`Client::watch`].
 ///
-/// It becomes a `Stream` like this:
-///
 /// ```
-/// # use metastore_client::{Error, Event, Watcher};
-/// use futures_util::{Stream, stream};
-///
-/// fn events(watcher: Watcher) -> impl Stream<Item = Result<Vec<Event>, Error>> {
-///     stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher))))
-/// }
+/// # testkit::example!(run, watcher => {
+/// println!("{} keys have changed", watcher.next().await?.len());
+/// # });
 /// ```
 pub struct Watcher {
     client: Client,
@@ -153,6 +150,7 @@ pub struct Watcher {
     request: pb::WatchCreateRequest,
     /// `None` after it was interrupted.
     stream: Option<WatchStream>,
+    reopening: Resumable<Result<WatchStream, Error>>,
     pause: Pause,
 }
 
@@ -181,17 +179,20 @@ impl Client {
             request.key = Bytes::from_static(&[0]);
         }
         self.namespace.enter(&mut request.key, &mut request.range_end);
-        let mut watcher = Watcher { client, request, stream: None, pause: Pause::new() };
-        watcher.open().await?;
-        Ok(watcher)
+
+        let stream = WatchStream::open(&self.connection, &request).await?;
+        if request.start_revision == 0 {
+            request.start_revision = stream.created_revision.saturating_add(1);
+        }
+
+        let reopening = Resumable::new();
+        Ok(Watcher { client, request, stream: Some(stream), reopening, pause: Pause::new() })
     }
 }
 
 impl Watcher {
     /// Waits for the next events. All events of a revision are returned together. If a member is lost, the watch continues
     /// with another one, and waits as long as there is none.
-    ///
-    /// It can be used in `tokio::select!`: no event is lost when it is cancelled.
     ///
     /// ```
     /// # testkit::example!(run_until_it_waits, client => {
@@ -207,6 +208,10 @@ impl Watcher {
     /// [`Error::Compacted`] if the program or the connection has paused for so long that the next events were deleted. Then
     /// the current state must be read; a [`Mirror`] does that.
     /// [`Error::Refused`] if the permission was revoked in the meantime.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. No event is lost, and the search for another member continues in the
+    /// background.
     pub async fn next(&mut self) -> Result<Vec<Event>, Error> {
         loop {
             let Some(stream) = &mut self.stream else {
@@ -232,11 +237,32 @@ impl Watcher {
                 if !refusal.wants_login() {
                     return Err(refusal);
                 }
-            } else if let Some(events) = self.accept(response) {
-                self.pause = Pause::new();
+                continue;
+            }
+
+            self.pause = Pause::new();
+            if let Some(events) = self.accept(response) {
                 return Ok(events);
             }
         }
+    }
+
+    /// The results of [`Watcher::next`] as a `Stream`, which ends after an error.
+    ///
+    /// ```
+    /// # testkit::example!(run_until_it_waits, client => {
+    /// use futures_util::TryStreamExt;
+    ///
+    /// let mut changes = client.watch("log-level").await?.into_stream();
+    /// while let Some(events) = changes.try_next().await? {
+    ///     println!("it has changed {} times", events.len());
+    /// }
+    /// # });
+    /// ```
+    #[must_use]
+    pub fn into_stream(self) -> BoxStream<'static, Result<Vec<Event>, Error>> {
+        let next = |mut it: Watcher| async move { Ok(Some((it.next().await?, it))) };
+        Box::pin(try_unfold(self, next))
     }
 
     /// The last revision whose events were all returned. It grows without events, too.
@@ -270,22 +296,23 @@ impl Watcher {
 
     /// Continues with another stream. Waits until a member answers.
     async fn resume(&mut self) -> Result<(), Error> {
-        self.pause.wait().await;
-        match self.open().await {
-            Err(error) if error.is_temporary() => {
-                tracing::info!(%error, revision = self.revision(), "a watch waits for a member");
-                Ok(())
+        let revision = self.revision();
+        let reopen = || {
+            let pause = self.pause.wait();
+            let connection = Arc::clone(&self.client.connection);
+            let request = self.request.clone();
+            async move {
+                pause.await;
+                WatchStream::open(&connection, &request).await
             }
-            result => result,
-        }
-    }
+        };
 
-    async fn open(&mut self) -> Result<(), Error> {
-        let stream = WatchStream::open(&self.client.connection, &self.request).await?;
-        if self.request.start_revision == 0 {
-            self.request.start_revision = stream.created_revision.saturating_add(1);
+        match self.reopening.finish(reopen).await {
+            Err(error) if error.is_temporary() => {
+                tracing::info!(%error, revision, "a watch waits for a member");
+            }
+            opened => self.stream = Some(opened?),
         }
-        self.stream = Some(stream);
         Ok(())
     }
 }

@@ -57,10 +57,32 @@ impl Member {
     /// # Errors
     /// The directory cannot be created, or the member ends before it serves.
     pub async fn temporary() -> Result<Member, Error> {
+        Member::temporary_with(Vec::<String>::new()).await
+    }
+
+    /// [`Member::temporary`] with further flags, which override its own.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), metastore::Error> {
+    /// let member = metastore::Member::temporary_with(["--max-request-bytes=1024"]).await?;
+    /// assert!(member.client().await?.put("large", [0; 2048]).await.is_err());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Member::temporary`], or the flags are invalid or name a data directory.
+    pub async fn temporary_with(
+        flags: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<Member, Error> {
+        let flags = flags.into_iter().map(|flag| flag.as_ref().to_owned()).collect();
         let folder = TempDir::with_prefix("metastore-");
         let folder = folder
             .map_err(|error| Error::Failed(format!("create a temporary directory: {error}")))?;
-        Member::launch(flags::temporary(folder.path()).map_err(Error::Flags)?, Some(folder)).await
+
+        let loaded = flags::temporary(folder.path(), flags).map_err(Error::Flags)?;
+        Member::launch(loaded, Some(folder)).await
     }
 
     async fn launch(loaded: Box<Loaded>, folder: Option<TempDir>) -> Result<Member, Error> {
@@ -144,7 +166,7 @@ mod tests {
     async fn the_panic_of_one_member_stops_no_other() {
         let (other, folder) =
             (Member::temporary().await.expect("it starts"), TempDir::new().expect("a folder"));
-        let healthy = flags::temporary(folder.path()).expect("good flags");
+        let healthy = flags::temporary(folder.path(), Vec::new()).expect("good flags");
         let mut defective = healthy.clone();
         // No flag can set it, and no clock can add it.
         defective.config.compaction_batches =

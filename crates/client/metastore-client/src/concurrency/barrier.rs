@@ -49,6 +49,9 @@ impl Barrier {
     ///
     /// # Errors
     /// If it was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the barrier may still be closed.
     pub async fn hold(&self) -> Result<bool, Error> {
         let key = self.key.as_str();
         let create = Txn::new().when(Compare::version(key).equals(0)).then(Put::new(key, ""));
@@ -68,6 +71,9 @@ impl Barrier {
     ///
     /// # Errors
     /// If it was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the barrier may still be opened.
     pub async fn release(&self) -> Result<(), Error> {
         self.client.delete(self.key.as_str()).await.map(drop)
     }
@@ -85,6 +91,10 @@ impl Barrier {
     ///
     /// # Errors
     /// If it was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// It changes nothing. The next call begins again, and misses a release if the barrier is
+    /// closed again by then.
     pub async fn wait(&self) -> Result<(), Error> {
         let answer = self.client.get(self.key.as_str()).await?;
         match answer.first() {

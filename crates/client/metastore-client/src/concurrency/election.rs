@@ -3,7 +3,6 @@
 use super::observer::Observer;
 use super::session::Session;
 use super::session_key::SessionKey;
-use super::waiting::wait_for_older;
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::{Get, KeyRange, KeyValue, Put, SortOrder, SortTarget};
@@ -59,8 +58,7 @@ impl Election {
         Election { session: session.clone(), name: name.into() }
     }
 
-    /// Waits until this session leads. Everybody can read `value`, which is usually an address. If this is cancelled, the
-    /// session is no candidate any more.
+    /// Waits until this session leads. Everybody can read `value`, which is usually an address.
     ///
     /// ```
     /// # testkit::example!(run, session => {
@@ -72,7 +70,11 @@ impl Election {
     /// ```
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session ends while it waits; [`Error::HeldBySession`] if it is a candidate already.
+    /// [`Error::SessionExpired`] if the session has ended; [`Error::HeldBySession`] if it is a candidate already.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session loses its place in the queue, and its key is deleted in the
+    /// background.
     pub async fn campaign(&self, value: impl Into<Vec<u8>>) -> Result<Leadership, Error> {
         let (value, own) = (value.into(), format!("{}/{}", self.name, self.session.lease()));
         let (key, answer) =
@@ -83,7 +85,7 @@ impl Election {
         if current.is_some_and(|current| current.value != value) {
             candidate.proclaim(value).await?;
         }
-        wait_for_older(&candidate.0, &format!("{}/", self.name)).await?;
+        candidate.0.wait_for_older(&format!("{}/", self.name)).await?;
         Ok(candidate)
     }
 
@@ -102,6 +104,9 @@ impl Election {
     ///
     /// # Errors
     /// If no member answered, or without the permission.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe.
     pub async fn leader(client: &Client, name: &str) -> Result<Option<KeyValue>, Error> {
         Ok(client.get(oldest(name)).await?.kvs.into_iter().next())
     }
@@ -185,6 +190,9 @@ impl Leadership {
     ///
     /// # Errors
     /// [`Error::NotLeader`] if the leadership is lost.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the value may still be written.
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
         let session = self.0.session();
         let put = Put::new(self.key(), value).lease(session.lease());
@@ -192,7 +200,7 @@ impl Leadership {
         answer.succeeded.then_some(()).ok_or(Error::NotLeader)
     }
 
-    /// Waits until the leadership may be lost, because the session has ended.
+    /// Waits until the leadership may be lost: its session has ended, or its key was deleted.
     ///
     /// ```
     /// # testkit::example!(run_until_it_waits, leadership => {
@@ -200,8 +208,11 @@ impl Leadership {
     /// println!("stop: another program may lead");
     /// # });
     /// ```
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. From the first call on, a background task watches the key.
     pub async fn lost(&self) {
-        self.0.session().ended().await;
+        self.0.lost().await;
     }
 
     /// Lets another candidate lead, and waits until this is done.
@@ -215,6 +226,9 @@ impl Leadership {
     ///
     /// # Errors
     /// If no member answered. Then it happens in the background.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, it happens in the background.
     pub async fn resign(self) -> Result<(), Error> {
         self.0.delete().await
     }

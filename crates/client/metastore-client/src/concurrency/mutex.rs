@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::election::oldest;
 use super::session::Session;
 use super::session_key::SessionKey;
-use super::waiting::wait_for_older;
 use crate::error::Error;
 use crate::txn::{Compare, TxnResponse};
 
@@ -36,7 +35,7 @@ pub struct Mutex {
 /// # testkit::example!(run, lock => {
 /// tokio::select! {
 ///     () = tokio::time::sleep(std::time::Duration::from_secs(1)) => println!("done"),
-///     () = lock.lost() => println!("the session has ended, and another program has the lock"),
+///     () = lock.lost() => println!("another program may have the lock"),
 /// }
 /// lock.unlock().await?;
 /// # });
@@ -58,7 +57,7 @@ impl Mutex {
         Mutex { session: session.clone(), name: name.into() }
     }
 
-    /// Waits for the lock. If this is cancelled, the session leaves the queue.
+    /// Waits for the lock.
     ///
     /// ```
     /// # testkit::example!(run, session => {
@@ -72,11 +71,15 @@ impl Mutex {
     /// ```
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session ends while it waits; [`Error::HeldBySession`] if it has the lock already.
+    /// [`Error::SessionExpired`] if the session has ended; [`Error::HeldBySession`] if it has the lock already.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session loses its place in the queue, and its key is deleted in the
+    /// background.
     pub async fn lock(&self) -> Result<Lock, Error> {
         let (key, answer) = self.create_key().await?;
         if !is_first(&key, &answer) {
-            wait_for_older(&key, &format!("{}/", self.name)).await?;
+            key.wait_for_older(&format!("{}/", self.name)).await?;
         }
         Ok(Lock(key))
     }
@@ -96,6 +99,9 @@ impl Mutex {
     /// ```
     ///
     /// # Errors
+    /// As [`Mutex::lock`].
+    ///
+    /// # Cancel safety
     /// As [`Mutex::lock`].
     pub async fn try_lock(&self) -> Result<Option<Lock>, Error> {
         let (key, answer) = self.create_key().await?;
@@ -123,6 +129,9 @@ impl Mutex {
     /// ```
     ///
     /// # Errors
+    /// As [`Mutex::lock`].
+    ///
+    /// # Cancel safety
     /// As [`Mutex::lock`].
     pub async fn lock_within(&self, limit: Duration) -> Result<Option<Lock>, Error> {
         match tokio::time::timeout(limit, self.lock()).await {
@@ -184,7 +193,7 @@ impl Lock {
         self.0.exists()
     }
 
-    /// Waits until the lock may be lost, because the session has ended.
+    /// Waits until the lock may be lost: its session has ended, or its key was deleted.
     ///
     /// ```
     /// # testkit::example!(run_until_it_waits, lock => {
@@ -192,8 +201,11 @@ impl Lock {
     /// println!("close the file: another program may write to it");
     /// # });
     /// ```
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. From the first call on, a background task watches the key.
     pub async fn lost(&self) {
-        self.0.session().ended().await;
+        self.0.lost().await;
     }
 
     /// Releases the lock, and waits until this is done.
@@ -207,6 +219,9 @@ impl Lock {
     ///
     /// # Errors
     /// If no member answered. Then it is released in the background.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the lock is released in the background.
     pub async fn unlock(self) -> Result<(), Error> {
         self.0.delete().await
     }

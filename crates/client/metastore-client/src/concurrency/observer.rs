@@ -1,8 +1,10 @@
 //! Follows the leaders of an election.
 
+use futures_util::stream::{BoxStream, try_unfold};
+
 use super::election::oldest;
 use crate::client::Client;
-use crate::connection::Pause;
+use crate::connection::{Pause, Resumable, until_answered};
 use crate::error::Error;
 use crate::kv::{KeyRange, KeyValue};
 use crate::watch::{EventKind, Watch, Watcher};
@@ -23,8 +25,9 @@ use crate::watch::{EventKind, Watch, Watcher};
 pub struct Observer {
     client: Client,
     name: String,
-    /// The key of the leader, or all candidates while there is none. `None` before the leader was read.
+    /// The key of the leader. `None` before the leader was read.
     watcher: Option<Watcher>,
+    reading: Resumable<Result<Option<(KeyValue, Watcher)>, Error>>,
     /// The last value that was returned.
     returned: Option<KeyValue>,
 }
@@ -32,11 +35,11 @@ pub struct Observer {
 impl Observer {
     pub(super) fn new(client: &Client, name: &str) -> Observer {
         let (client, name) = (client.clone(), name.to_owned());
-        Observer { client, name, watcher: None, returned: None }
+        Observer { client, name, watcher: None, reading: Resumable::new(), returned: None }
     }
 
     /// The current leader at first, then the next change. It waits while there is no leader. Of several changes in a short
-    /// time, only the last may be returned. Nothing is lost when it is cancelled.
+    /// time, only the last may be returned.
     ///
     /// ```
     /// # testkit::example!(run_until_it_waits, client => {
@@ -51,6 +54,10 @@ impl Observer {
     ///
     /// # Errors
     /// [`Error::Refused`] without the permission to read the candidates.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. The search for the leader continues in the background, and the next call
+    /// returns its result.
     pub async fn next(&mut self) -> Result<KeyValue, Error> {
         let mut pause = Pause::new();
         loop {
@@ -73,21 +80,50 @@ impl Observer {
         }
     }
 
-    /// Reads the leader and watches its key. Without a leader, it waits for a candidate.
+    /// The results of [`Observer::next`] as a `Stream`, which ends after an error.
+    ///
+    /// ```
+    /// # testkit::example!(run_until_it_waits, client => {
+    /// use futures_util::TryStreamExt;
+    /// use metastore_client::concurrency::Election;
+    ///
+    /// let mut leaders = Election::observe(&client, "billing").into_stream();
+    /// while let Some(leader) = leaders.try_next().await? {
+    ///     println!("the leader is {}", leader.value_str());
+    /// }
+    /// # });
+    /// ```
+    #[must_use]
+    pub fn into_stream(self) -> BoxStream<'static, Result<KeyValue, Error>> {
+        let next = |mut it: Observer| async move { Ok(Some((it.next().await?, it))) };
+        Box::pin(try_unfold(self, next))
+    }
+
     async fn read(&mut self) -> Result<Option<KeyValue>, Error> {
-        let answer = self.client.get(oldest(&self.name)).await?;
-        let watched = match answer.first() {
-            Some(leader) => KeyRange::key(leader.key.clone()),
-            None => KeyRange::prefix(format!("{}/", self.name)),
-        };
-        let watch = Watch::range(watched).after(answer.revision);
-        let mut watcher = self.client.watch(watch).await?;
-        let Some(leader) = answer.kvs.into_iter().next() else {
-            watcher.next().await?;
-            return Ok(None);
-        };
+        let read = || read_and_watch(self.client.clone(), self.name.clone());
+        let Some((leader, watcher)) = self.reading.finish(read).await? else { return Ok(None) };
+
         self.watcher = Some(watcher);
         Ok(Some(leader))
+    }
+}
+
+/// Reads the leader and watches its key. Without a leader, it waits for a candidate.
+async fn read_and_watch(
+    client: Client,
+    name: String,
+) -> Result<Option<(KeyValue, Watcher)>, Error> {
+    let answer = until_answered(|| client.get(oldest(&name))).await?;
+    let watched = match answer.first() {
+        Some(leader) => KeyRange::key(leader.key.clone()),
+        None => KeyRange::prefix(format!("{name}/")),
+    };
+
+    let watch = Watch::range(watched).after(answer.revision);
+    let mut watcher = until_answered(|| client.watch(watch.clone())).await?;
+    match answer.kvs.into_iter().next() {
+        Some(leader) => Ok(Some((leader, watcher))),
+        None => watcher.next().await.map(|_| None),
     }
 }
 

@@ -1,8 +1,10 @@
 //! A queue whose values have priorities.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use super::queue::take_first;
+use super::consumer::Consumer;
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::{Get, KeyRange, Put, SortOrder, SortTarget};
@@ -24,6 +26,7 @@ use crate::txn::{Compare, Txn};
 pub struct PriorityQueue {
     client: Client,
     name: String,
+    consumer: Arc<Consumer>,
 }
 
 impl PriorityQueue {
@@ -36,7 +39,14 @@ impl PriorityQueue {
     /// # });
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> PriorityQueue {
-        PriorityQueue { client: client.clone(), name: name.into() }
+        let name = name.into();
+        let all = Get::range(KeyRange::prefix(format!("{name}/")));
+        let sorted = all.sort(SortTarget::Key, SortOrder::Ascending);
+        let consumer = Consumer::new(client, sorted, |client, prefix, value| {
+            Box::pin(add(client, prefix, value))
+        });
+
+        PriorityQueue { client: client.clone(), name, consumer }
     }
 
     /// Adds a value.
@@ -50,29 +60,11 @@ impl PriorityQueue {
     ///
     /// # Errors
     /// If it was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the value may still be added, at most once.
     pub async fn enqueue(&self, value: impl Into<Vec<u8>>, priority: u16) -> Result<(), Error> {
-        let (value, prefix) = (value.into(), format!("{}/{priority:05}", self.name));
-        // Every new key changes this one, so that two programs cannot choose the same number.
-        let last_change = format!("__{prefix}");
-        loop {
-            let newest = Get::range(KeyRange::prefix(format!("{prefix}/")))
-                .sort(SortTarget::Key, SortOrder::Descending)
-                .keys_only()
-                .limit(1);
-            let answer = self.client.get(newest).await?;
-            let number = match answer.first() {
-                Some(newest) => number_of(&newest.key_str())? + 1,
-                None => 0,
-            };
-            let is_unchanged = Compare::mod_revision(last_change.as_str());
-            let create = Txn::new()
-                .when(is_unchanged.is_less_than(answer.revision.saturating_add(1)))
-                .then(Put::new(last_change.as_str(), ""))
-                .then(Put::new(format!("{prefix}/{number:016}"), value.clone()));
-            if self.client.txn(create).await?.succeeded {
-                return Ok(());
-            }
-        }
+        add(self.client.clone(), format!("{}/{priority:05}", self.name), value.into()).await
     }
 
     /// Removes the first value, and waits for one if the queue is empty.
@@ -88,10 +80,35 @@ impl PriorityQueue {
     ///
     /// # Errors
     /// As [`Queue::dequeue`](super::Queue::dequeue).
+    ///
+    /// # Cancel safety
+    /// As [`Queue::dequeue`](super::Queue::dequeue). A value keeps its priority.
     pub async fn dequeue(&self) -> Result<Bytes, Error> {
-        let range = KeyRange::prefix(format!("{}/", self.name));
-        let first = Get::range(range).sort(SortTarget::Key, SortOrder::Ascending);
-        take_first(&self.client, first).await
+        self.consumer.dequeue().await
+    }
+}
+
+async fn add(client: Client, prefix: String, value: Vec<u8>) -> Result<(), Error> {
+    // Every new key changes this one, so that two programs cannot choose the same number.
+    let last_change = format!("__{prefix}");
+    loop {
+        let newest = Get::range(KeyRange::prefix(format!("{prefix}/")))
+            .sort(SortTarget::Key, SortOrder::Descending)
+            .keys_only()
+            .limit(1);
+        let answer = client.get(newest).await?;
+        let number = match answer.first() {
+            Some(newest) => number_of(&newest.key_str())? + 1,
+            None => 0,
+        };
+        let is_unchanged = Compare::mod_revision(last_change.as_str());
+        let create = Txn::new()
+            .when(is_unchanged.is_less_than(answer.revision.saturating_add(1)))
+            .then(Put::new(last_change.as_str(), ""))
+            .then(Put::new(format!("{prefix}/{number:016}"), value.clone()));
+        if client.txn(create).await?.succeeded {
+            return Ok(());
+        }
     }
 }
 

@@ -1,13 +1,15 @@
 //! A queue between programs.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
+use super::consumer::Consumer;
 use super::session_key::unique_key;
 use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{Delete, Get, KeyRange, Put, SortOrder, SortTarget};
+use crate::kv::{Get, KeyRange, Put, SortOrder, SortTarget};
 use crate::txn::{Compare, Txn};
-use crate::watch::{EventKind, Watch};
 
 /// A queue: each value goes to one program, the oldest first.
 ///
@@ -24,6 +26,7 @@ use crate::watch::{EventKind, Watch};
 pub struct Queue {
     client: Client,
     name: String,
+    consumer: Arc<Consumer>,
 }
 
 impl Queue {
@@ -36,7 +39,14 @@ impl Queue {
     /// # });
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Queue {
-        Queue { client: client.clone(), name: name.into() }
+        let name = name.into();
+        let all = Get::range(KeyRange::prefix(format!("{name}/")));
+        let sorted = all.sort(SortTarget::ModRevision, SortOrder::Ascending);
+        let consumer = Consumer::new(client, sorted, |client, prefix, value| {
+            Box::pin(add(client, prefix, value))
+        });
+
+        Queue { client: client.clone(), name, consumer }
     }
 
     /// Adds a value.
@@ -51,17 +61,11 @@ impl Queue {
     ///
     /// # Errors
     /// If it was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the value may still be added, at most once.
     pub async fn enqueue(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        let value = value.into();
-        loop {
-            let key = unique_key(&self.name);
-            let create = Txn::new()
-                .when(Compare::version(key.as_str()).equals(0))
-                .then(Put::new(key, value.clone()));
-            if self.client.txn(create).await?.succeeded {
-                return Ok(());
-            }
-        }
+        add(self.client.clone(), self.name.clone(), value.into()).await
     }
 
     /// Removes the oldest value, and waits for one if the queue is empty.
@@ -79,37 +83,24 @@ impl Queue {
     /// # Errors
     /// If no member answered. If then [`Error::may_have_been_executed`], a value may be removed that nobody got. For work that
     /// must not be lost, delete its key after it is done: see the example `job_queue`.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe while the program runs. A value that a cancelled call has removed goes to
+    /// the next call on this queue or a clone. If none comes within a second, the value is enqueued
+    /// again, behind the others.
     pub async fn dequeue(&self) -> Result<Bytes, Error> {
-        let range = KeyRange::prefix(format!("{}/", self.name));
-        let oldest = Get::range(range).sort(SortTarget::ModRevision, SortOrder::Ascending);
-        take_first(&self.client, oldest).await
+        self.consumer.dequeue().await
     }
 }
 
-/// Removes the first key of an answer, and waits for one if there is none.
-pub(super) async fn take_first(client: &Client, get: Get) -> Result<Bytes, Error> {
-    let get = get.limit(1);
+async fn add(client: Client, prefix: String, value: Vec<u8>) -> Result<(), Error> {
     loop {
-        let answer = client.get(get.clone()).await?;
-        if let Some(kv) = answer.kvs.into_iter().next() {
-            let take = Txn::new()
-                .when(Compare::mod_revision(kv.key.clone()).equals(kv.mod_revision))
-                .then(Delete::key(kv.key));
-            // Otherwise another program was faster.
-            if client.txn(take).await?.succeeded {
-                return Ok(kv.value);
-            }
-            continue;
-        }
-        let range = KeyRange { key: get.0.key.clone(), end: get.0.range_end.clone() };
-        let watch = Watch::range(range).after(answer.revision);
-        let mut watcher = client.watch(watch).await?;
-        loop {
-            match watcher.next().await {
-                Ok(events) if events.iter().all(|event| event.kind == EventKind::Delete) => {}
-                Ok(_) | Err(Error::Compacted { .. }) => break,
-                Err(error) => return Err(error),
-            }
+        let key = unique_key(&prefix);
+        let create = Txn::new()
+            .when(Compare::version(key.as_str()).equals(0))
+            .then(Put::new(key, value.clone()));
+        if client.txn(create).await?.succeeded {
+            return Ok(());
         }
     }
 }

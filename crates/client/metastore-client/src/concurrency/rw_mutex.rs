@@ -3,7 +3,6 @@
 use super::mutex::Lock;
 use super::session::Session;
 use super::session_key::SessionKey;
-use super::waiting::wait_for_older;
 use crate::error::Error;
 
 /// A lock that many readers can have at a time, or one writer. Nobody overtakes a waiting writer.
@@ -50,7 +49,11 @@ impl RwMutex {
     /// ```
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session ends while it waits.
+    /// [`Error::SessionExpired`] if the session has ended.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session loses its place in the queue, and its key is deleted in the
+    /// background.
     pub async fn read(&self) -> Result<Lock, Error> {
         self.lock("read", &format!("{}/write", self.name)).await
     }
@@ -67,6 +70,10 @@ impl RwMutex {
     ///
     /// # Errors
     /// As [`RwMutex::read`].
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session loses its place in the queue, and its key is deleted in the
+    /// background.
     pub async fn write(&self) -> Result<Lock, Error> {
         self.lock("write", &format!("{}/", self.name)).await
     }
@@ -74,7 +81,7 @@ impl RwMutex {
     async fn lock(&self, kind: &str, others: &str) -> Result<Lock, Error> {
         let prefix = format!("{}/{kind}", self.name);
         let key = SessionKey::create_unique(&self.session, &prefix).await?;
-        wait_for_older(&key, others).await?;
+        key.wait_for_older(others).await?;
         Ok(Lock(key))
     }
 }

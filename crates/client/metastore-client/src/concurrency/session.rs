@@ -54,6 +54,9 @@ impl Session {
     ///
     /// # Errors
     /// If the lease was refused, or no member answered.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, a lease without keys may remain for its time to live.
     pub async fn start(client: &Client) -> Result<Session, Error> {
         Session::with_ttl(client, SESSION_TTL).await
     }
@@ -72,6 +75,9 @@ impl Session {
     /// ```
     ///
     /// # Errors
+    /// As [`Session::start`].
+    ///
+    /// # Cancel safety
     /// As [`Session::start`].
     pub async fn with_ttl(client: &Client, ttl: Duration) -> Result<Session, Error> {
         let lease = client.grant(ttl).await?;
@@ -92,6 +98,9 @@ impl Session {
     ///
     /// # Errors
     /// [`Reason::LeaseNotFound`] if it has ended.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. The lease may have been renewed once.
     pub async fn with_lease(client: &Client, lease: LeaseId) -> Result<Session, Error> {
         let alive = client.keep_alive(lease).await?;
         let (client, keys) = (client.clone(), SessionKeys::new(client.clone(), lease));
@@ -146,11 +155,14 @@ impl Session {
     /// println!("all locks are lost, and the program stops");
     /// # });
     /// ```
+    ///
+    /// # Cancel safety
+    /// It is cancel safe.
     pub async fn ended(&self) {
         self.0.alive.ended().await;
     }
 
-    /// Ends the session, and releases all its locks.
+    /// Ends the session, also for its clones, and releases all its locks.
     ///
     /// ```
     /// # testkit::example!(run, session => {
@@ -161,7 +173,14 @@ impl Session {
     ///
     /// # Errors
     /// If no member answered. Then the locks end after their time to live.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session has ended nevertheless. Its locks are released after its
+    /// time to live at the latest.
     pub async fn close(self) -> Result<(), Error> {
+        // Another session may have the locks before the response arrives.
+        self.0.alive.end();
+
         match self.0.client.revoke(self.0.lease).await {
             Ok(()) | Err(Error::Refused { reason: Reason::LeaseNotFound, .. }) => {
                 self.0.keys.end();
@@ -183,6 +202,9 @@ impl Session {
     ///
     /// # Errors
     /// [`Error::SessionExpired`] if the session ends meanwhile.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the session is dropped like any other, and its lease ends.
     pub async fn orphan(self) -> Result<LeaseId, Error> {
         let hand_over = async {
             self.0.keys.cleaned().await;
@@ -202,9 +224,17 @@ impl Session {
         &self,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        tokio::select! {
+        let result = tokio::select! {
+            biased;
+            () = self.ended() => return Err(Error::SessionExpired),
             result = work => result,
-            () = self.ended() => Err(Error::SessionExpired),
+        };
+
+        // The cluster knows of the end before the next renewal does.
+        if let Err(Error::Refused { reason: Reason::LeaseNotFound, .. }) = result {
+            self.0.alive.end();
+            return Err(Error::SessionExpired);
         }
+        result
     }
 }

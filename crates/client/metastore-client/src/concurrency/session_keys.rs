@@ -9,14 +9,16 @@
 //!
 //! The request that creates a key may be executed after its call was cancelled. Therefore the session looks for such a key for
 //! some seconds, and deletes it. Time in which the cluster does not answer does not count: the request may be waiting as well.
+//! A stalled connection can deliver it later still. So the session remembers the name for longer, and
+//! now and then compares it with the keys of its lease.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::connection::{Pause, until_answered};
@@ -29,14 +31,31 @@ use crate::txn::{Compare, Txn};
 /// up after 7 seconds.
 const LATE_REQUEST_MAX: Duration = Duration::from_secs(8);
 
+/// The time after which TCP gives up a request that it could not deliver.
+const STALLED_REQUEST_MAX: Duration = Duration::from_secs(16 * 60);
+
+/// How often a session looks for the keys of such requests, and of how many at most.
+const STALLED_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const STALLED_REQUESTS_MAX: usize = 1024;
+
 #[derive(Debug)]
 pub(super) struct SessionKeys {
     used: UsedKeys,
+    unanswered: UnansweredRequests,
     /// It contains one message for each lock that was dropped. When it closes, the lease is revoked.
     cleaner: mpsc::UnboundedSender<Message>,
 }
 
 type UsedKeys = Arc<watch::Sender<HashMap<String, Usage>>>;
+
+/// The oldest first.
+type UnansweredRequests = watch::Sender<VecDeque<UnansweredRequest>>;
+
+#[derive(Debug)]
+struct UnansweredRequest {
+    key: String,
+    given_up: Instant,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Usage {
@@ -71,9 +90,10 @@ impl SessionKeys {
         let used = UsedKeys::default();
         let (sender, messages) = mpsc::unbounded_channel();
         let cleaner = Cleaner { client, lease, used: Arc::clone(&used) };
+        let unanswered = UnansweredRequests::default();
         // It ends after the last request for this session.
-        tokio::spawn(cleaner.run(messages));
-        SessionKeys { used, cleaner: sender }
+        tokio::spawn(cleaner.run(messages, unanswered.clone()));
+        SessionKeys { used, unanswered, cleaner: sender }
     }
 
     /// The keys need no cleaning any more.
@@ -88,6 +108,11 @@ impl SessionKeys {
             _ = used.wait_for(|used| used.values().all(|usage| usage.state == State::Held)) => {}
             () = self.cleaner.closed() => {}
         }
+    }
+
+    /// Whether this is the key of a dropped lock or a cancelled call, and is about to be deleted.
+    pub(super) fn is_dropped(&self, key: &str) -> bool {
+        self.used.borrow().get(key).is_some_and(|usage| usage.state != State::Held)
     }
 
     /// Reserves a key for one lock. Waits while the key of a dropped lock is deleted.
@@ -123,6 +148,14 @@ impl SessionKeys {
 
     /// Looks for the key of a call that was cancelled while it was created, and deletes it in the background.
     pub(super) fn search(&self, key: &str) {
+        self.unanswered.send_modify(|requests| {
+            requests.retain(|request| request.key != key);
+            if requests.len() == STALLED_REQUESTS_MAX {
+                requests.pop_front();
+            }
+            requests.push_back(UnansweredRequest { key: key.to_owned(), given_up: Instant::now() });
+        });
+
         self.leave(key, State::Searching, Some(Instant::now() + LATE_REQUEST_MAX));
         self.clean(key, None);
     }
@@ -163,9 +196,14 @@ struct Cleaner {
 }
 
 impl Cleaner {
-    async fn run(self, mut messages: mpsc::UnboundedReceiver<Message>) {
+    async fn run(
+        self,
+        mut messages: mpsc::UnboundedReceiver<Message>,
+        unanswered: UnansweredRequests,
+    ) {
         // They end with this task.
         let mut deletions = JoinSet::new();
+        deletions.spawn(self.clone().watch_unanswered(unanswered));
         loop {
             tokio::select! {
                 message = messages.recv() => {
@@ -175,14 +213,7 @@ impl Cleaner {
                         None => break,
                     };
                     let cleaner = self.clone();
-                    deletions.spawn(async move {
-                        if let Err(error) = cleaner.clean(&key, revision).await {
-                            tracing::warn!(key, %error, "a lock will be released with its session");
-                            cleaner.used.send_modify(|used| {
-                                used.retain(|used, usage| *used != key || usage.state == State::Held);
-                            });
-                        }
-                    });
+                    deletions.spawn(async move { cleaner.clean_or_warn(&key, revision).await });
                 }
                 Some(_) = deletions.join_next() => {}
             }
@@ -190,6 +221,44 @@ impl Cleaner {
         // The session was dropped. Its keys disappear with the lease.
         if let Err(error) = self.client.revoke(self.lease).await {
             tracing::info!(lease = %self.lease, %error, "a session ends after its time to live");
+        }
+    }
+
+    /// Deletes the keys that requests create after their search has ended.
+    async fn watch_unanswered(self, unanswered: UnansweredRequests) {
+        let mut requests = unanswered.subscribe();
+        while requests.wait_for(|requests| !requests.is_empty()).await.is_ok() {
+            sleep(STALLED_CHECK_INTERVAL).await;
+            unanswered
+                .send_modify(|all| all.retain(|it| it.given_up.elapsed() < STALLED_REQUEST_MAX));
+
+            let Ok(lease) = self.client.lease_status(self.lease).await else { continue };
+            let Some(lease) = lease else { return };
+            for key in lease.keys {
+                let key = String::from_utf8_lossy(&key);
+                let is_expected = requests.borrow().iter().any(|request| request.key == key);
+                if is_expected && self.search_again(&key) {
+                    self.clean_or_warn(&key, None).await;
+                }
+            }
+        }
+    }
+
+    /// Returns `false` if a lock or a search takes care of the key.
+    fn search_again(&self, key: &str) -> bool {
+        self.used.send_if_modified(|used| {
+            let late_until = Some(Instant::now() + STALLED_CHECK_INTERVAL);
+            let usage = Usage { state: State::Searching, late_until };
+            !used.contains_key(key) && used.insert(key.to_owned(), usage).is_none()
+        })
+    }
+
+    async fn clean_or_warn(&self, key: &str, revision: Option<i64>) {
+        if let Err(error) = self.clean(key, revision).await {
+            tracing::warn!(key, %error, "a lock will be released with its session");
+            self.used.send_modify(|used| {
+                used.retain(|used, usage| *used != key || usage.state == State::Held);
+            });
         }
     }
 

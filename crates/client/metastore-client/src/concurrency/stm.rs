@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, Reason};
 use crate::kv::{Delete, Get, KeyValue, Put};
 use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 
@@ -68,6 +68,20 @@ pub struct Stm {
     writes: BTreeMap<Vec<u8>, Option<Put>>,
     /// The current state of the keys that the last attempt has read.
     prefetched: BTreeMap<Vec<u8>, Read>,
+    attempt: Attempt,
+}
+
+/// After a failure or a cancellation, a program may repeat that one call or the whole transaction.
+/// Neither may apply a change twice, or only in part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    Sound,
+    /// The commit has not returned its result. Another commit repeats it, and a read begins anew.
+    Unanswered,
+    /// The writes may build on those of an earlier attempt, so the commit reports a conflict.
+    Mixed,
+    /// The same, because the revision of the first read was compacted.
+    Compacted,
 }
 
 #[derive(Clone, Debug)]
@@ -99,7 +113,54 @@ impl Client {
     #[must_use]
     pub fn stm(&self, isolation: Isolation) -> Stm {
         let (reads, writes, prefetched) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Stm { client: self.clone(), isolation, reads, writes, prefetched }
+        Stm { client: self.clone(), isolation, reads, writes, prefetched, attempt: Attempt::Sound }
+    }
+
+    /// Runs `body` in a transaction, commits it, and returns what `body` has returned. After a
+    /// conflict it runs `body` again, which should therefore have no other effects.
+    ///
+    /// ```
+    /// # testkit::example!(run, client => {
+    /// use metastore_client::Error;
+    /// use metastore_client::concurrency::Isolation;
+    ///
+    /// let count_visit = client.transact(Isolation::default(), async |stm| {
+    ///     let text = stm.get("visits").await?.unwrap_or_default();
+    ///     let visits = String::from_utf8_lossy(&text).parse().unwrap_or(0) + 1;
+    ///     stm.put("visits", visits.to_string());
+    ///     Ok::<u64, Error>(visits)
+    /// });
+    /// println!("you are visitor {}", count_visit.await?);
+    /// # });
+    /// ```
+    ///
+    /// # Errors
+    /// The error of `body`, in which case nothing is written, or that of [`Stm::commit`]. A commit
+    /// that [may have been executed](Error::may_have_been_executed) is never repeated.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the transaction may still be written, as a whole and at most once.
+    pub async fn transact<T, E: From<Error>>(
+        &self,
+        isolation: Isolation,
+        body: impl AsyncFnOnce(&mut Stm) -> Result<T, E> + Clone,
+    ) -> Result<T, E> {
+        let mut stm = self.stm(isolation);
+        loop {
+            // With `AsyncFnMut`, the compiler cannot prove that the caller's future is `Send`.
+            let value = match body.clone()(&mut stm).await {
+                Ok(value) => value,
+                Err(_) if stm.attempt == Attempt::Compacted => {
+                    stm.begin(BTreeMap::new());
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+
+            if stm.commit().await? {
+                return Ok(value);
+            }
+        }
     }
 }
 
@@ -115,7 +176,15 @@ impl Stm {
     ///
     /// # Errors
     /// If no member answered, or without the permission.
+    ///
+    /// # Cancel safety
+    /// If it fails or is cancelled after a write, the next [`Stm::commit`] returns `false`. So the
+    /// program may repeat either this call or the whole transaction.
     pub async fn get(&mut self, key: impl Into<Vec<u8>>) -> Result<Option<Bytes>, Error> {
+        if self.attempt == Attempt::Unanswered {
+            self.begin(BTreeMap::new());
+        }
+
         let key = key.into();
         if let Some(write) = self.writes.get(&key) {
             return Ok(write.as_ref().map(|put| put.0.value.clone()));
@@ -132,13 +201,25 @@ impl Stm {
         Ok(value)
     }
 
-    async fn fetch(&self, key: &[u8]) -> Result<Read, Error> {
+    async fn fetch(&mut self, key: &[u8]) -> Result<Read, Error> {
         let get = match self.isolation.has_snapshot() {
             // The revision of the first read, or the current one.
             true => Get::key(key).revision(self.first_revision().unwrap_or(0)),
             false => Get::key(key).serializable(),
         };
-        let answer = self.client.get(get).await?;
+
+        let attempt = self.attempt;
+        if !self.writes.is_empty() {
+            self.attempt = Attempt::Mixed;
+        }
+        let answer = self.client.get(get).await.inspect_err(|error| {
+            if error.reason() == Some(Reason::Compacted) {
+                self.begin(BTreeMap::new());
+                self.attempt = Attempt::Compacted;
+            }
+        })?;
+        self.attempt = attempt;
+
         let revision = self.first_revision().unwrap_or(answer.revision);
         Ok(Read { kv: answer.kvs.into_iter().next(), revision })
     }
@@ -169,7 +250,7 @@ impl Stm {
     /// # });
     /// ```
     pub fn put_with(&mut self, put: Put) {
-        self.writes.insert(put.0.key.to_vec(), Some(put));
+        self.write(put.0.key.to_vec(), Some(put));
     }
 
     /// Deletes a key when the transaction is committed.
@@ -184,7 +265,14 @@ impl Stm {
     /// # });
     /// ```
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
-        self.writes.insert(key.into(), None);
+        self.write(key.into(), None);
+    }
+
+    fn write(&mut self, key: Vec<u8>, put: Option<Put>) {
+        if self.attempt == Attempt::Unanswered {
+            self.attempt = if self.reads.is_empty() { Attempt::Sound } else { Attempt::Mixed };
+        }
+        self.writes.insert(key, put);
     }
 
     /// Writes everything, in one revision. Returns `false` if another program was faster. Then nothing is written, and the
@@ -204,14 +292,31 @@ impl Stm {
     ///
     /// # Errors
     /// If it was refused, or no member answered. After an error, [`Error::may_have_been_executed`] says whether it may be
-    /// written.
+    /// written. If so, find that out before you repeat it, for example by a key that only this
+    /// transaction writes. The next [`Stm::get`] begins a new transaction.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the transaction may still be written, as after such an error.
     #[must_use = "if it is false, the transaction must be repeated"]
     pub async fn commit(&mut self) -> Result<bool, Error> {
+        if matches!(self.attempt, Attempt::Mixed | Attempt::Compacted) {
+            // The next attempt need not wait for them again, and its commit compares them.
+            let mut reads = std::mem::take(&mut self.reads);
+            reads.retain(|_, _| self.isolation != Isolation::ReadCommitted);
+            self.begin(reads);
+            return Ok(false);
+        }
+
+        self.attempt = Attempt::Unanswered;
         let answer = self.client.txn(self.transaction()).await?;
+
         let succeeded = answer.succeeded;
-        self.prefetched = if succeeded { BTreeMap::new() } else { self.refreshed(answer) };
-        (self.reads, self.writes) = (BTreeMap::new(), BTreeMap::new());
+        self.begin(if succeeded { BTreeMap::new() } else { self.refreshed(answer) });
         Ok(succeeded)
+    }
+
+    fn begin(&mut self, prefetched: BTreeMap<Vec<u8>, Read>) {
+        *self = Stm { prefetched, ..self.client.stm(self.isolation) };
     }
 
     fn transaction(&self) -> Txn {

@@ -1,32 +1,27 @@
 //! Waits for the changes of single keys, also while no member can be reached.
 
-use super::session_key::SessionKey;
 use crate::client::Client;
-use crate::connection::until_answered;
+use crate::connection::{Pause, until_answered};
 use crate::error::Error;
-use crate::kv::{Get, KeyRange, KeyValue, SortOrder, SortTarget};
+use crate::kv::KeyValue;
 use crate::watch::{EventKind, Watch};
 
-/// Waits until there are no keys under the prefix that are older than `own`. It watches only the youngest of them, so that
-/// each release wakes one waiter.
-pub(super) async fn wait_for_older(own: &SessionKey, prefix: &str) -> Result<(), Error> {
-    let client = own.session().client();
-    let youngest = Get::range(KeyRange::prefix(prefix))
-        .sort(SortTarget::CreateRevision, SortOrder::Descending)
-        .max_create_revision(own.revision() - 1)
-        .limit(1);
-    own.session()
-        .unless_ended(async {
-            loop {
-                let answer = until_answered(|| client.get(youngest.clone())).await?;
-                let Some(other) = answer.first() else { break };
-                wait_for_deletion(client, other, answer.revision).await?;
+/// Waits until the key that was `created` in this revision is gone. It asks again after any error.
+pub(super) async fn wait_until_gone(client: &Client, key: &str, created: i64) {
+    let mut pause = Pause::new();
+    loop {
+        let attempt = async {
+            let now = client.get(key).await?;
+            match now.first().filter(|kv| kv.create_revision == created) {
+                Some(own) => wait_for_deletion(client, own, now.revision).await,
+                None => Ok(()),
             }
-            let found = until_answered(|| client.get(own.name())).await?;
-            let is_same = |kv: &KeyValue| kv.create_revision == own.revision();
-            found.first().is_some_and(is_same).then_some(()).ok_or(Error::SessionExpired)
-        })
-        .await
+        };
+
+        let Err(error) = attempt.await else { return };
+        tracing::debug!(key, %error, "a lock cannot watch its key");
+        pause.wait().await;
+    }
 }
 
 /// Waits until a key is deleted that existed in this revision.
@@ -37,16 +32,19 @@ pub(super) async fn wait_for_deletion(
 ) -> Result<(), Error> {
     let is_deleted =
         |now: Option<&KeyValue>| now.is_none_or(|now| now.create_revision != kv.create_revision);
-    wait_for(client, &kv.key, EventKind::Delete, revision, is_deleted).await
+    wait_for(client, &kv.key, EventKind::Delete, revision, is_deleted).await.map(drop)
 }
 
-/// Waits until a key exists that did not exist in this revision.
+/// Waits until a key is written after this revision. Returns the revision of that write.
 pub(super) async fn wait_for_creation(
     client: &Client,
     key: &str,
     revision: i64,
-) -> Result<(), Error> {
-    wait_for(client, key.as_bytes(), EventKind::Put, revision, |now| now.is_some()).await
+) -> Result<i64, Error> {
+    wait_for(client, key.as_bytes(), EventKind::Put, revision, |now| {
+        now.is_some_and(|now| now.mod_revision > revision)
+    })
+    .await
 }
 
 async fn wait_for(
@@ -55,15 +53,18 @@ async fn wait_for(
     kind: EventKind,
     revision: i64,
     has_happened: impl Fn(Option<&KeyValue>) -> bool,
-) -> Result<(), Error> {
+) -> Result<i64, Error> {
     let mut revision = revision;
     loop {
         let watch = Watch::key(key).after(revision);
         let mut watcher = until_answered(|| client.watch(watch.clone())).await?;
         loop {
             match watcher.next().await {
-                Ok(events) if events.iter().any(|event| event.kind == kind) => return Ok(()),
-                Ok(_) => {}
+                Ok(events) => {
+                    if let Some(event) = events.iter().find(|event| event.kind == kind) {
+                        return Ok(event.kv.mod_revision);
+                    }
+                }
                 // The event may have been among those that are gone.
                 Err(Error::Compacted { .. }) => break,
                 Err(error) => return Err(error),
@@ -71,7 +72,7 @@ async fn wait_for(
         }
         let now = until_answered(|| client.get(key)).await?;
         if has_happened(now.first()) {
-            return Ok(());
+            return Ok(now.first().map_or(now.revision, |kv| kv.mod_revision));
         }
         revision = now.revision;
     }

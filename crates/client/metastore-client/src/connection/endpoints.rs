@@ -106,11 +106,15 @@ impl ChosenEndpoint {
         self.endpoints.all[self.index].supports_keyspaces.store(true, Ordering::Relaxed);
     }
 
+    /// Another program may listen at the address next.
+    pub(crate) fn forget_keyspaces(&self) {
+        self.endpoints.all[self.index].supports_keyspaces.store(false, Ordering::Relaxed);
+    }
+
     /// Remembers whether the endpoint works.
     pub(crate) fn report(&self, works: bool) {
         if !works {
-            // Another program may listen at the address next.
-            self.endpoints.all[self.index].supports_keyspaces.store(false, Ordering::Relaxed);
+            self.forget_keyspaces();
         }
         let health = &self.endpoints.health;
         if health.borrow()[self.index] == works {

@@ -15,6 +15,8 @@ const STALE_LEADER: &str = "not a primary lessor";
 pub(crate) enum Failure {
     /// There was no connection.
     NotSent,
+    /// The connection has taken no more requests. The member may well accept a new one.
+    TurnedAway,
     /// The member has refused it before it did anything, and another one may accept it.
     WrongMember,
     /// The request was sent, and its result is unknown. Another member may answer.
@@ -30,7 +32,8 @@ impl Failure {
     pub(crate) fn of(status: &Status, endpoints_count: usize) -> Failure {
         // Only errors of this side have a source.
         if let Some(source) = status.source() {
-            return if is_unsent(source) { Failure::NotSent } else { Failure::Lost };
+            let mut causes = std::iter::successors(Some(source), |error| (*error).source());
+            return causes.find_map(proof_of_no_effect).unwrap_or(Failure::Lost);
         }
         match (Reason::of(status.message()), status.code()) {
             (Reason::NoLeader, _) => Failure::WrongMember,
@@ -58,7 +61,7 @@ impl Failure {
     /// Whether the request may be sent again.
     pub(crate) fn allows(self, repeat: Repeat) -> bool {
         match self {
-            Failure::NotSent | Failure::WrongMember => true,
+            Failure::NotSent | Failure::TurnedAway | Failure::WrongMember => true,
             Failure::Lost => repeat == Repeat::Harmless,
             Failure::Unclear | Failure::Refused => false,
         }
@@ -67,19 +70,30 @@ impl Failure {
     pub(crate) fn into_error(self, status: Status) -> Error {
         let source = Source::from(status.clone());
         match self {
-            Failure::NotSent | Failure::WrongMember => Error::Unreachable { source },
+            Failure::NotSent | Failure::TurnedAway | Failure::WrongMember => {
+                Error::Unreachable { source }
+            }
             Failure::Lost | Failure::Unclear => Error::Interrupted { source },
             Failure::Refused => Error::refused(status.message()),
         }
     }
 }
 
-/// Whether the request did not leave this process.
-fn is_unsent(source: &(dyn std::error::Error + 'static)) -> bool {
-    // The text is that of hyper, for a request that was still waiting when the connection closed. Its error type is not
-    // part of tonic's API. With another text, the request is just not repeated.
-    std::iter::successors(Some(source), |error| (*error).source())
-        .any(|error| error.is::<ConnectError>() || error.to_string() == "operation was canceled")
+/// `None` unless this error proves that no member has begun the request.
+fn proof_of_no_effect(error: &(dyn std::error::Error + 'static)) -> Option<Failure> {
+    if error.is::<ConnectError>() {
+        return Some(Failure::NotSent);
+    }
+
+    let is_turned_away = match error.downcast_ref::<h2::Error>().filter(|it| it.is_remote()) {
+        // h2 reports a GOAWAY only to the streams above its last id (RFC 9113, section 8.7).
+        Some(error) if error.is_go_away() => error.reason() == Some(h2::Reason::NO_ERROR),
+        Some(error) => error.reason() == Some(h2::Reason::REFUSED_STREAM),
+        // The text is that of hyper, for a request that was still waiting when the connection
+        // closed. With another text, the request is just not repeated.
+        None => error.to_string() == "operation was canceled",
+    };
+    is_turned_away.then_some(Failure::TurnedAway)
 }
 
 #[cfg(test)]

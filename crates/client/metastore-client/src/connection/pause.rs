@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Sleep, sleep};
 
 use crate::error::Error;
 
@@ -35,8 +35,8 @@ impl Pause {
         pause
     }
 
-    pub(crate) async fn wait(&mut self) {
-        sleep(self.next(1)).await;
+    pub(crate) fn wait(&mut self) -> Sleep {
+        sleep(self.next(1))
     }
 }
 

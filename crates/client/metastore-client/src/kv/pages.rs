@@ -1,14 +1,15 @@
 //! Large ranges, read in parts.
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::stream::{BoxStream, try_unfold};
 use metastore_proto::etcdserverpb as pb;
 
+use super::page_source::{self, Page, Rest};
 use super::{Get, KeyValue};
 use crate::client::Client;
+use crate::connection::Resumable;
 use crate::error::Error;
-
-/// The entries that one request of [`Pages`](crate::Pages) reads.
-const PAGE_ENTRIES: i64 = 1000;
 
 /// Reads a range in parts, all of them in the same revision. See [`Client::pages`].
 ///
@@ -27,6 +28,9 @@ pub struct Pages {
     /// The request for the next part; `None` at the end.
     next: Option<pb::RangeRequest>,
     revision: i64,
+    is_streamed: bool,
+    rest: Option<Rest>,
+    reading: Resumable<Result<Page, Error>>,
 }
 
 impl Client {
@@ -48,12 +52,37 @@ impl Client {
         let Get(request) = get.into();
         let sorting = pb::RangeRequest::default();
         let next = pb::RangeRequest {
-            limit: PAGE_ENTRIES,
+            limit: 0,
             sort_order: sorting.sort_order,
             sort_target: sorting.sort_target,
             ..request
         };
-        Pages { client: self.clone(), revision: next.revision, next: Some(next) }
+        Pages {
+            client: self.clone(),
+            revision: next.revision,
+            next: Some(next),
+            is_streamed: false,
+            rest: None,
+            reading: Resumable::new(),
+        }
+    }
+
+    /// [`Client::pages`] with one `RangeStream` request, which saves a round trip for each page,
+    /// and limits the pages by their size. After a lost connection, another stream continues.
+    /// It sends single requests to etcd before 3.7, and for a filter by revision.
+    ///
+    /// ```
+    /// # testkit::example!(run, client = client_with_history => {
+    /// use metastore_client::KeyRange;
+    ///
+    /// let mut pages = client.get_stream(KeyRange::prefix("photos/"));
+    /// while let Some(photos) = pages.next().await? {
+    ///     println!("{} more", photos.len());
+    /// }
+    /// # });
+    /// ```
+    pub fn get_stream(&self, get: impl Into<Get>) -> Pages {
+        Pages { is_streamed: true, ..self.pages(get) }
     }
 }
 
@@ -75,10 +104,22 @@ impl Pages {
     ///
     /// # Errors
     /// [`Error::Refused`] if the revision was compacted in the meantime.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. The page is read in the background, and the next call returns it.
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(request) = &self.next else { return Ok(None) };
-        let answer = self.client.get(Get(request.clone())).await?;
-        if self.revision == 0 {
+        let read = || match self.is_streamed {
+            true => {
+                page_source::stream(self.client.clone(), request.clone(), self.rest.take()).boxed()
+            }
+            false => page_source::request(self.client.clone(), request.clone()).boxed(),
+        };
+        let Page { response: answer, rest } = self.reading.finish(read).await?;
+
+        self.is_streamed = rest.is_some();
+        self.rest = rest.filter(|_| answer.more);
+        if self.revision <= 0 {
             self.revision = answer.revision;
         }
         self.next = match answer.kvs.last() {
@@ -90,6 +131,23 @@ impl Pages {
             _ => None,
         };
         Ok((!answer.kvs.is_empty()).then_some(answer.kvs))
+    }
+
+    /// The results of [`Pages::next`] as a `Stream`, which ends after an error.
+    ///
+    /// ```
+    /// # testkit::example!(run, client => {
+    /// use futures_util::TryStreamExt;
+    /// use metastore_client::KeyRange;
+    ///
+    /// let orders = client.get_stream(KeyRange::prefix("orders/")).into_stream();
+    /// println!("{} orders", orders.try_concat().await?.len());
+    /// # });
+    /// ```
+    #[must_use]
+    pub fn into_stream(self) -> BoxStream<'static, Result<Vec<KeyValue>, Error>> {
+        let next = |mut it: Pages| async move { Ok(it.next().await?.map(|page| (page, it))) };
+        Box::pin(try_unfold(self, next))
     }
 
     /// The revision of all parts; 0 before the first one.

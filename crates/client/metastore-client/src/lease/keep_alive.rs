@@ -2,14 +2,23 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::LeaseId;
 use crate::client::Client;
 use crate::connection::{Pause, Task, later};
 use crate::error::{Error, Reason};
 use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
+
+/// A lease counts as ended this part of its time to live early, because timers are late and clocks
+/// drift.
+const MARGINS_PER_TTL: u32 = 50;
+
+/// A renewal that gets no response is sent up to so many times, to one member after the other.
+const PARALLEL_RENEWALS_MAX: u32 = 4;
 
 /// Renews a lease until it is dropped. See [`Client::keep_alive`].
 ///
@@ -24,7 +33,7 @@ use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 #[derive(Debug)]
 pub struct KeepAlive {
     /// Until when the lease lives for certain; `None` after its end. The renewals continue over the loss of members.
-    valid_until: watch::Receiver<Option<Deadline>>,
+    valid_until: watch::Sender<Option<Deadline>>,
     _task: Task,
 }
 
@@ -48,10 +57,9 @@ impl Client {
     /// # Errors
     /// [`Reason::LeaseNotFound`] if it has ended.
     pub async fn keep_alive(&self, lease: LeaseId) -> Result<KeepAlive, Error> {
-        let sent = Deadline::now();
-        let ttl = self.keep_alive_once(lease).await?;
-        let (sender, valid_until) = watch::channel(Some(sent.plus(ttl)));
-        let task = Task::start(renew(self.clone(), lease, ttl, sender));
+        let first = renew_once(self, lease).await?;
+        let valid_until = watch::Sender::new(Some(first.valid_until()));
+        let task = Task::start(renew(self.clone(), lease, first, valid_until.clone()));
         Ok(KeepAlive { valid_until, _task: task })
     }
 }
@@ -83,47 +91,91 @@ impl KeepAlive {
     /// }
     /// # });
     /// ```
+    ///
+    /// # Cancel safety
+    /// It is cancel safe.
     pub async fn ended(&self) {
-        let mut valid_until = self.valid_until.clone();
-        // An error means that the task has ended, after it could not continue.
-        let _ = valid_until.wait_for(Option::is_none).await;
+        let mut changes = self.valid_until.subscribe();
+        loop {
+            let until = changes.borrow_and_update().filter(|until| !until.has_passed());
+            let Some(until) = until else { return };
+            let _ = timeout_at(until.monotonic, changes.changed()).await;
+        }
+    }
+
+    /// Counts the lease as ended, and renews it no more.
+    pub(crate) fn end(&self) {
+        self.valid_until.send_replace(None);
+    }
+}
+
+/// A renewal that the cluster has confirmed.
+#[derive(Clone, Copy)]
+struct Renewal {
+    /// The time counts from here: the cluster cannot have received the request earlier.
+    sent: Deadline,
+    ttl: Duration,
+}
+
+impl Renewal {
+    fn valid_until(self) -> Deadline {
+        self.sent.plus(self.ttl.saturating_sub(self.ttl / MARGINS_PER_TTL))
     }
 }
 
 async fn renew(
     client: Client,
     lease: LeaseId,
-    ttl: Duration,
+    mut last: Renewal,
     valid_until: watch::Sender<Option<Deadline>>,
 ) {
-    let mut ttl = ttl;
-    let mut deadline = valid_until.borrow().unwrap_or_else(Deadline::now);
-    let mut pause = Pause::new();
-    sleep(ttl / RENEWALS_PER_TTL).await;
+    let mut changes = valid_until.subscribe();
     loop {
-        // The time counts from here: the cluster cannot have received the request earlier.
-        let sent = Deadline::now();
-        match timeout_at(deadline.monotonic, client.keep_alive_once(lease)).await {
-            Ok(Ok(renewed)) => {
-                (ttl, deadline, pause) = (renewed, sent.plus(renewed), Pause::new());
-                valid_until.send_replace(Some(deadline));
-                sleep(ttl / RENEWALS_PER_TTL).await;
-            }
-            Ok(Err(Error::Refused { reason: Reason::LeaseNotFound, .. })) => {
-                tracing::debug!(%lease, "a lease has ended");
-                break;
-            }
-            Ok(Err(error)) => {
-                tracing::info!(%lease, %error, "a lease was not renewed yet");
-                pause.wait().await;
-            }
-            Err(_) => {
-                tracing::warn!(%lease, "a lease could not be renewed in time");
-                break;
-            }
+        // A silent member must not use up the time, and a slow one must not be given up.
+        let interval = last.ttl / RENEWALS_PER_TTL;
+        let spacing = last.ttl.saturating_sub(interval) / PARALLEL_RENEWALS_MAX;
+        let starts =
+            (0..PARALLEL_RENEWALS_MAX).map(|n| later(last.sent.monotonic, interval + spacing * n));
+        let mut attempts: FuturesUnordered<_> =
+            starts.map(|start| renew_from(start, &client, lease)).collect();
+
+        let renewed = tokio::select! {
+            biased;
+            _ = changes.wait_for(Option::is_none) => return,
+            renewed = timeout_at(last.valid_until().monotonic, attempts.next()) => renewed,
+        };
+        match renewed.map(Option::flatten) {
+            Ok(Some(renewal)) => last = renewal,
+            Ok(None) => break tracing::debug!(%lease, "a lease has ended"),
+            Err(_) => break tracing::warn!(%lease, "a lease could not be renewed in time"),
         }
+
+        // An end that may have been reported is final.
+        valid_until.send_modify(|until| {
+            *until = until.filter(|until| !until.has_passed()).map(|_| last.valid_until());
+        });
     }
     valid_until.send_replace(None);
+}
+
+/// Tries until the cluster responds. `None` if the lease has ended.
+async fn renew_from(start: Instant, client: &Client, lease: LeaseId) -> Option<Renewal> {
+    sleep_until(start).await;
+
+    let mut pause = Pause::new();
+    loop {
+        match renew_once(client, lease).await {
+            Ok(renewal) => return Some(renewal),
+            Err(Error::Refused { reason: Reason::LeaseNotFound, .. }) => return None,
+            Err(error) => tracing::info!(%lease, %error, "a lease was not renewed yet"),
+        }
+        pause.wait().await;
+    }
+}
+
+async fn renew_once(client: &Client, lease: LeaseId) -> Result<Renewal, Error> {
+    let sent = Deadline::now();
+    Ok(Renewal { sent, ttl: client.keep_alive_once(lease).await? })
 }
 
 /// A time on two clocks: the monotonic one stands still while the machine sleeps, and the wall clock can be set back.
@@ -140,6 +192,10 @@ impl Deadline {
 
     fn plus(self, ttl: Duration) -> Deadline {
         Deadline { monotonic: later(self.monotonic, ttl), wall: self.wall + ttl.min(DURATION_MAX) }
+    }
+
+    fn has_passed(self) -> bool {
+        self.monotonic <= Instant::now()
     }
 
     fn is_after(self, now: Deadline) -> bool {

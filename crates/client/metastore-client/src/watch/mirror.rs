@@ -1,8 +1,10 @@
 //! The state of a range and all its changes, also over pauses of any length.
 
+use futures_util::stream::{BoxStream, try_unfold};
+
 use super::{Event, Watch, Watcher};
 use crate::client::Client;
-use crate::connection::Pause;
+use crate::connection::{Pause, Resumable, until_answered};
 use crate::error::{Error, Reason};
 use crate::kv::{KeyRange, KeyValue};
 
@@ -26,6 +28,7 @@ pub struct Mirror {
     range: KeyRange,
     /// `None` before the state was read, and after a compaction.
     watcher: Option<Watcher>,
+    reading: Resumable<Result<(Update, Watcher), Error>>,
 }
 
 /// What a copy of a range must do to be current.
@@ -83,12 +86,17 @@ impl Client {
     /// # });
     /// ```
     pub fn mirror(&self, range: impl Into<KeyRange>) -> Mirror {
-        Mirror { client: self.clone(), range: range.into(), watcher: None }
+        Mirror {
+            client: self.clone(),
+            range: range.into(),
+            watcher: None,
+            reading: Resumable::new(),
+        }
     }
 }
 
 impl Mirror {
-    /// Waits for the next update. If no member can be reached, it waits for one. Nothing is lost when it is cancelled.
+    /// Waits for the next update. If no member can be reached, it waits for one.
     ///
     /// ```
     /// # testkit::example!(run_until_it_waits, client => {
@@ -103,6 +111,10 @@ impl Mirror {
     ///
     /// # Errors
     /// [`Error::Refused`] without the permission to read the range.
+    ///
+    /// # Cancel safety
+    /// It is cancel safe. No update is lost, and a state that is being read is read to its end in
+    /// the background.
     pub async fn next(&mut self) -> Result<Update, Error> {
         let mut pause = Pause::new();
         loop {
@@ -123,15 +135,49 @@ impl Mirror {
         }
     }
 
-    async fn read(&mut self) -> Result<Update, Error> {
-        let mut pages = self.client.pages(self.range.clone());
-        let mut kvs = Vec::new();
-        while let Some(page) = pages.next().await? {
-            kvs.extend(page);
-        }
-        let revision = pages.revision();
-        let watch = Watch::range(self.range.clone()).after(revision);
-        self.watcher = Some(self.client.watch(watch).await?);
-        Ok(Update::State { revision, kvs })
+    /// The results of [`Mirror::next`] as a `Stream`, which ends after an error.
+    ///
+    /// ```
+    /// # testkit::example!(run_until_it_waits, client => {
+    /// use futures_util::TryStreamExt;
+    ///
+    /// let mut updates = client.mirror("log-level").into_stream();
+    /// while let Some(update) = updates.try_next().await? {
+    ///     println!("{update:?}");
+    /// }
+    /// # });
+    /// ```
+    #[must_use]
+    pub fn into_stream(self) -> BoxStream<'static, Result<Update, Error>> {
+        let next = |mut it: Mirror| async move { Ok(Some((it.next().await?, it))) };
+        Box::pin(try_unfold(self, next))
     }
+
+    async fn read(&mut self) -> Result<Update, Error> {
+        let read = || read_and_watch(self.client.clone(), self.range.clone());
+        let (state, watcher) = self.reading.finish(read).await?;
+
+        self.watcher = Some(watcher);
+        Ok(state)
+    }
+}
+
+/// A failure repeats only its own page: otherwise a bad network would let no large range through.
+async fn read_and_watch(client: Client, range: KeyRange) -> Result<(Update, Watcher), Error> {
+    let mut pages = client.pages(range.clone());
+    let mut kvs = Vec::new();
+    let mut pause = Pause::new();
+    loop {
+        match pages.next().await {
+            Ok(Some(page)) => kvs.extend(page),
+            Ok(None) => break,
+            Err(error) if error.is_temporary() => pause.wait().await,
+            Err(error) => return Err(error),
+        }
+    }
+
+    let revision = pages.revision();
+    let watch = Watch::range(range).after(revision);
+    let watcher = until_answered(|| client.watch(watch.clone())).await?;
+    Ok((Update::State { revision, kvs }, watcher))
 }

@@ -1,5 +1,6 @@
 //! One stream of a watch: it ends with its connection.
 
+use std::error::Error as _;
 use std::time::Duration;
 
 use metastore_proto::etcdserverpb as pb;
@@ -68,6 +69,8 @@ impl WatchStream {
     pub(crate) async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
         loop {
             let response = tokio::select! {
+                // A last notification of progress may be waiting.
+                biased;
                 response = self.responses.message() => response,
                 () = self.endpoint.lost() => {
                     return Err(Status::unavailable("the member does not answer"));
@@ -82,7 +85,11 @@ impl WatchStream {
             };
             let ended = || Status::unavailable("the stream has ended");
             let response = response.and_then(|response| response.ok_or_else(ended));
-            let mut response = response.inspect_err(|_| self.endpoint.report(false))?;
+            let mut response = response.inspect_err(|status| match status.source() {
+                Some(_) => self.endpoint.report(false),
+                // The member has ended this stream, which is no reason to leave its other streams.
+                None => self.endpoint.forget_keyspaces(),
+            })?;
             self.fragments.append(&mut response.events);
             if !response.fragment {
                 response.events = std::mem::take(&mut self.fragments);

@@ -6,6 +6,7 @@
 
 mod auth;
 mod batch;
+mod cancelled;
 mod cluster;
 mod dropped;
 mod election;
@@ -23,5 +24,6 @@ mod namespace;
 mod public_api;
 mod recipes;
 mod stm;
+mod streams;
 mod tls;
 mod watch;

@@ -52,16 +52,29 @@ fn embed(loaded: Result<Loaded, InvalidConfig>) -> Result<Box<Loaded>, String> {
 }
 
 /// A member in `folder` that takes little space and few open files, because tests run many at a time.
-pub(super) fn temporary(folder: &Path) -> Result<Box<Loaded>, String> {
+pub(super) fn temporary(folder: &Path, more: Vec<String>) -> Result<Box<Loaded>, String> {
     let folder = folder.to_str().ok_or("the path of the temporary directory is not UTF-8")?;
-    load(vec![
+    let mut flags = vec![
         format!("--data-dir={folder}/data"),
-        format!("--initial-cluster-token={folder}"),
         format!("--listen-client-urls={FREE_PORT}"),
         "--unsafe-no-fsync".to_owned(),
         "--log-segment-bytes=1048576".to_owned(),
         "--client-threads=1".to_owned(),
-    ])
+    ];
+
+    let given = parse(&more)?;
+    if given.get("data-dir").is_some() || given.get("config-file").is_some() {
+        return Err(
+            "a temporary member takes no --data-dir or --config-file: use Member::start".to_owned()
+        );
+    }
+    // The members of one cluster need the same token.
+    if given.get("initial-cluster").is_none() {
+        flags.push(format!("--initial-cluster-token={folder}"));
+    }
+
+    flags.extend(more);
+    load(flags)
 }
 
 fn parse(flags: &[String]) -> Result<Arguments, String> {

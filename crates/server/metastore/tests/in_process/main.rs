@@ -1,5 +1,6 @@
 //! Tests that call the library of this package, and one cluster. The other tests of the program are in `dev/e2e`.
 
+mod client_search;
 mod config_file;
 mod config_flags;
 mod config_help;
@@ -8,4 +9,5 @@ mod config_nonsense;
 mod embedded;
 mod embedded_cluster;
 mod failover;
+mod long_calls;
 mod panics;
