@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! stored     one member with data   ─▶ resumed watches, new connections, lists, a snapshot, a compaction, small requests
+//! in-turn    the same, in order     ─▶ lists, a deletion of all keys, and the compaction after it
 //! leases     three members          ─▶ one renewal after the other, also with slow syncs; 2,000 clients that renew
 //! failover   three members          ─▶ 2,000 clients with a watch and a lease each lose the leader
 //! ```
@@ -9,6 +10,7 @@
 //! Each server runs alone, on new data for each group and round. A measurement fails if a response lacks a key or an event.
 
 mod failover;
+mod in_turn;
 mod leases;
 mod sessions;
 mod stored;
@@ -41,6 +43,8 @@ const THREE_MEMBERS: Layout = Layout { members: 3, links: Links::ClientTls, has_
 enum Group {
     /// Resumed watches, new connections, lists, a snapshot and a compaction.
     Stored,
+    /// Lists, a deletion and a compaction of keys that were written in a regular order.
+    InTurn,
     /// Renewals of leases.
     Leases,
     /// Clients with watches and leases lose their member.
@@ -109,6 +113,7 @@ async fn compare(group: Group, options: &Options, comparison: &mut Comparison<'_
         for (subject, rounds) in comparison.subjects().zip(&mut servers) {
             let figures = match group {
                 Group::Stored => stored::measure(&subject.program, options).await,
+                Group::InTurn => in_turn::measure(&subject.program, options).await,
                 Group::Leases => leases::measure(&subject.program, options).await,
                 Group::Failover => failover::measure(&subject.program, options).await,
             };

@@ -39,7 +39,12 @@ pub(crate) struct Leader {
 impl Cluster {
     /// Starts three members without data.
     pub(crate) fn start(program: &Program, folder: TempDir) -> Result<Cluster> {
-        let members = program.setup(&folder.path().join("data")).try_start_cluster(3)?;
+        Cluster::with_setup(program.setup(&folder.path().join("data")), folder)
+    }
+
+    /// `setup` has its data in `folder`.
+    pub(crate) fn with_setup(setup: testkit::Setup, folder: TempDir) -> Result<Cluster> {
+        let members = setup.try_start_cluster(3)?;
         Ok(Cluster { members: testkit::Cluster(members), _folder: folder })
     }
 

@@ -7,7 +7,7 @@
 //! ```
 
 mod many;
-mod puts;
+pub(crate) mod puts;
 mod tenants;
 
 use std::io::Write;

@@ -11,7 +11,6 @@ mod figures;
 mod recovery;
 mod resource;
 mod stages;
-mod threads;
 
 use std::fs;
 use std::io::Write;
@@ -29,10 +28,10 @@ use crate::deployment::{Deployment, Layout, Links};
 use crate::process::{load_average, process_number};
 use crate::report::Table;
 use crate::servers::{Servers, Subject};
+use crate::thread_times::{Threads, wait_for_rewriting};
 use figures::{Figures, Unit};
 use resource::Resource;
 use stages::Stages;
-use threads::Threads;
 
 /// The updates per second during a disturbance.
 const RATE: u32 = 300;
@@ -244,7 +243,7 @@ impl Run<'_, '_> {
 
     async fn settle(&self) -> Result<()> {
         let processes = self.deployment.processes();
-        threads::wait_for_rewriting(&processes, self.period / 10, self.timeout).await?;
+        wait_for_rewriting(&processes, self.period / 10, self.timeout).await?;
         self.deployment.wait_until_idle(self.period / 10).await
     }
 

@@ -30,6 +30,12 @@
 //!                                     ─▶ standbys, a switch and three regions, over links with a delay
 //! bench containers --server bin/metastore --etcd PATH
 //!                                     ─▶ refusals, kills and peak memory of both in memory cgroups
+//! bench threads --server memory=bin/metastore
+//!                                     ─▶ CPU time of the serial threads beside 2 and 96 others
+//! bench shared-writes --server bin/metastore
+//!                                     ─▶ the memory that the gets of two threads both write
+//! bench instructions --server memory=bin/metastore
+//!                                     ─▶ instructions of a lone write with its watch event
 //! ```
 //!
 //! The exit code is 1 if a limit is exceeded. `docs/performance-details.md` explains the numbers. All of it needs an idle machine.
@@ -47,6 +53,7 @@ mod containers;
 mod deployment;
 mod disturbed;
 mod failover;
+mod instructions;
 mod interfaces;
 mod keyspaces;
 mod kubernetes_large;
@@ -55,6 +62,7 @@ mod limits;
 mod load;
 mod loaded;
 mod migration;
+mod prefixes;
 mod process;
 mod progress;
 mod regions;
@@ -62,6 +70,9 @@ mod report;
 mod scale;
 mod security;
 mod servers;
+mod shared_writes;
+mod thread_times;
+mod threads;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -110,6 +121,12 @@ enum Command {
     Regions(regions::Options),
     /// MetaStore and etcd in memory cgroups: refusals, kills, peak memory, and service for others
     Containers(containers::Options),
+    /// CPU time of the threads that order and apply writes, with 2 and with 96 threads for clients
+    Threads(threads::Options),
+    /// Writes and locks that a get shares with those of other threads; needs x86-64 and ptrace
+    SharedWrites(shared_writes::Options),
+    /// Instructions of a lone write and its watch event; needs valgrind and strace
+    Instructions(instructions::Options),
 }
 
 /// Runs a command line, whose first word is the program, and writes the table to `out` line by line. An invalid
@@ -147,6 +164,11 @@ fn measure(
         Command::Migration(options) => runtime.block_on(migration::run(&options, out, table)),
         Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out, table)),
         Command::Containers(options) => runtime.block_on(containers::run(&options, out)),
+        Command::Threads(options) => runtime.block_on(threads::run(&options, out, table)),
+        Command::SharedWrites(options) => {
+            runtime.block_on(shared_writes::run(&options, out, table))
+        }
+        Command::Instructions(options) => runtime.block_on(instructions::run(&options, out, table)),
         Command::Regions(options) => runtime.block_on(regions::run(&options, out, table)),
     }
 }

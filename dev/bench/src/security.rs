@@ -256,7 +256,7 @@ async fn send(connection: &Connection, request: Request, data: &Data, key: u64) 
 }
 
 /// Returns a token.
-async fn log_in(connection: &Connection, name: &str) -> Result<String> {
+pub(crate) async fn log_in(connection: &Connection, name: &str) -> Result<String> {
     let login = pb::AuthenticateRequest { name: name.to_owned(), password: USER.to_owned() };
     let login: pb::AuthenticateResponse = connection.call(method::AUTHENTICATE, &login).await?;
     Ok(login.token)

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
@@ -19,20 +18,17 @@ use workload::{Client, Connection as _, End, Error, Pace, Random, Turn, Values};
 
 use super::writer::{OnError, Writer};
 use super::{Figure, Options, THREE_MEMBERS, ratio_max};
-use crate::client::{Connection, Rejection, method};
+use crate::client::{Connection, method};
 use crate::deployment::{Deployment, Endpoint, Layout};
+use crate::prefixes::{
+    BATCH_KEYS, PREFIX_EVENTS, PREFIX_KEYS, PREFIXES, VALUE_BYTES, compact, delete_all, get, key,
+    list, put,
+};
 use crate::process::Program;
 use crate::security::{disable_authentication, restrict};
 
-const PREFIXES: usize = 500;
-const PREFIX_KEYS: usize = 400;
-/// The keys of a prefix that are written twice.
-const PREFIX_EVENTS: usize = PREFIX_KEYS / 2;
-const VALUE_BYTES: usize = 1000;
-/// The puts of a transaction that loads keys.
-const BATCH_KEYS: usize = 100;
 /// Concurrent puts while the history is written.
-const HISTORY_CLIENTS: usize = 256;
+pub(super) const HISTORY_CLIENTS: usize = 256;
 const BACKGROUND_PUTS_PER_S: u32 = 100;
 
 const WATCHERS: usize = 200;
@@ -52,8 +48,6 @@ const PERMISSIONS: usize = 100;
 const USER: &str = "all";
 /// An operation that takes longer fails the run.
 const TIMEOUT: Duration = Duration::from_mins(5);
-/// The gRPC code for a compacted revision.
-const OUT_OF_RANGE: i32 = 11;
 
 #[derive(Clone, Copy, Debug)]
 enum Operation {
@@ -106,6 +100,7 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
     let put = move |index| put(format!("/other/{}", index % PREFIX_KEYS).into(), &values);
     let writer = deployment.connect(1).await?;
     let mut figures = Vec::new();
+    options.settle(&deployment).await?;
     for operation in OPERATIONS {
         let what = operation.name(options);
         let open = deployment.connect(operation.open_connections()).await?;
@@ -114,14 +109,16 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
             folders.extend((0..PERMISSIONS - 1).map(|prefix| format!("/stored/{prefix:04}")));
             restrict(&open[0], USER, &folders).await.context("enable authentication")?;
         }
-        options.settle(&deployment).await?;
         let writer =
             Writer::start(writer.clone(), BACKGROUND_PUTS_PER_S, OnError::Stop, put.clone());
         let (begin, cpu_before) = (Instant::now(), deployment.cpu_time()?);
         let done = timeout(TIMEOUT, store.run(operation, &open, options)).await;
-        let (time, cpu) = (begin.elapsed(), deployment.cpu_time()? - cpu_before);
+        let time = begin.elapsed();
         done.unwrap_or_else(|late| Err(late.into())).with_context(|| what.clone())?;
         writer.stop()?;
+
+        options.settle(&deployment).await?;
+        let cpu = deployment.cpu_time()? - cpu_before;
         if matches!(operation, Operation::GetAsUser) {
             disable_authentication(&open[0]).await.context("disable authentication")?;
         }
@@ -323,31 +320,6 @@ impl Client for History {
     }
 }
 
-fn key(prefix: usize, index: usize) -> Bytes {
-    format!("/stored/{prefix:04}/{index:04}").into()
-}
-
-fn put(key: Bytes, values: &Values) -> pb::PutRequest {
-    pb::PutRequest { key, value: values.next(), ..Default::default() }
-}
-
-/// Reads the first key of a prefix, and returns the revision of the store.
-async fn get(connection: &Connection, prefix: usize, revision: i64) -> Result<i64> {
-    let get = pb::RangeRequest { key: key(prefix, 0), revision, ..Default::default() };
-    let found: pb::RangeResponse = connection.call(method::RANGE, &get).await?;
-    ensure!(found.kvs.len() == 1, "a key is missing");
-    Ok(found.header.context("a response has no header")?.revision)
-}
-
-async fn list(connection: &Connection, first: usize, prefixes: usize) -> Result<()> {
-    let (key, range_end) = (key(first, 0), key(first + prefixes, 0));
-    let list = pb::RangeRequest { key, range_end, ..Default::default() };
-    let found: pb::RangeResponse = connection.call(method::RANGE, &list).await?;
-    let listed = found.kvs.iter().filter(|kv| kv.value.len() == VALUE_BYTES).count();
-    ensure!(listed == prefixes * PREFIX_KEYS, "{listed} keys were listed in {prefixes} prefixes");
-    Ok(())
-}
-
 /// Opens a stream, waits until its watchers exist, and closes it.
 async fn create_watches(connection: &Connection, prefix: usize) -> Result<()> {
     let watcher = |index| pb::WatchCreateRequest { key: key(prefix, index), ..Default::default() };
@@ -385,31 +357,10 @@ async fn transact(
     Ok(())
 }
 
-async fn delete_all(connection: &Connection, prefixes: usize) -> Result<()> {
-    let (key, range_end) = (key(0, 0), key(prefixes, 0));
-    let delete = pb::DeleteRangeRequest { key, range_end, ..Default::default() };
-    let pb::DeleteRangeResponse { deleted, .. } =
-        connection.call(method::DELETE_RANGE, &delete).await?;
-    ensure!(usize::try_from(deleted)? == prefixes * PREFIX_KEYS, "{deleted} keys were deleted");
-    Ok(())
-}
-
 async fn snapshot(connection: &Connection, bytes_min: usize) -> Result<()> {
     let mut bytes = 0;
     let parts = connection.begin(method::SNAPSHOT, &pb::SnapshotRequest {}, true).await?;
     parts.drain(&mut bytes).await?;
     ensure!(bytes > bytes_min as u64, "{bytes} bytes came, and the values alone are {bytes_min}");
     Ok(())
-}
-
-async fn compact(connection: &Connection) -> Result<()> {
-    let revision = get(connection, 0, 0).await?;
-    let request = pb::CompactionRequest { revision, physical: true };
-    connection.call::<pb::CompactionResponse>(method::COMPACT, &request).await?;
-    let error =
-        get(connection, 0, revision - 1).await.err().context("the history is still there")?;
-    match error.downcast_ref() {
-        Some(Rejection { code: OUT_OF_RANGE, .. }) => Ok(()),
-        _ => Err(error),
-    }
 }

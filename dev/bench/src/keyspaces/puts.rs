@@ -28,7 +28,7 @@ const VALUE_BYTES: usize = 256;
 
 /// The header that selects a keyspace. The default has none.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Keyspace(Option<Header>);
+pub(crate) struct Keyspace(pub(crate) Option<Header>);
 
 /// Where a put goes.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub(super) struct Destination {
 }
 
 /// Creates keyspaces in a new cluster, which raises its format level soon after startup.
-pub(super) async fn create_keyspaces(address: SocketAddr, count: u32) -> Result<Vec<Keyspace>> {
+pub(crate) async fn create_keyspaces(address: SocketAddr, count: u32) -> Result<Vec<Keyspace>> {
     let (connection, begin) = (Connection::open(address).await?, Instant::now());
     loop {
         let status: UpgradeResponse =

@@ -8,9 +8,9 @@ use metastore_proto::etcdserverpb as pb;
 use tokio::time::{sleep, timeout};
 
 use super::resource::Resource;
-use super::threads::wait_for_rewriting;
 use crate::client::{Connection, method};
 use crate::deployment::Endpoint;
+use crate::thread_times::wait_for_rewriting;
 
 /// A member has caught up when it serves a linearizable read within this time.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);

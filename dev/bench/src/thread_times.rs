@@ -14,7 +14,7 @@ const REWRITING: &str = "rocksdb:low";
 const CORE: &str = "core";
 
 /// By their directories in `/proc`.
-pub(super) struct Threads(BTreeMap<PathBuf, Thread>);
+pub(crate) struct Threads(BTreeMap<PathBuf, Thread>);
 
 struct Thread {
     name: String,
@@ -22,13 +22,13 @@ struct Thread {
 }
 
 impl Threads {
-    pub(super) fn read(process: u32) -> Result<Threads> {
+    pub(crate) fn read(process: u32) -> Result<Threads> {
         let tasks = fs::read_dir(format!("/proc/{process}/task")).context("list the threads")?;
         let read = |task: fs::DirEntry| Some((task.path(), Thread::read(&task.path())?));
         Ok(Threads(tasks.flatten().filter_map(read).collect()))
     }
 
-    pub(super) fn since(mut self, earlier: &Threads) -> Threads {
+    pub(crate) fn since(mut self, earlier: &Threads) -> Threads {
         for (path, thread) in &mut self.0 {
             let before = earlier.0.get(path).map_or(Duration::ZERO, |it| it.time);
             thread.time = thread.time.saturating_sub(before);
@@ -37,7 +37,7 @@ impl Threads {
     }
 
     /// The sums for each name without its number.
-    pub(super) fn by_name(&self) -> BTreeMap<&str, Duration> {
+    pub(crate) fn by_name(&self) -> BTreeMap<&str, Duration> {
         let mut sums: BTreeMap<&str, Duration> = BTreeMap::new();
         for Thread { name, time } in self.0.values() {
             let name = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
@@ -47,12 +47,13 @@ impl Threads {
     }
 
     /// `None` for etcd, whose work moves freely between its threads.
-    pub(super) fn busiest(&self) -> Option<Duration> {
+    pub(crate) fn busiest(&self) -> Option<Duration> {
         let core = self.sum(CORE);
         (!core.is_zero()).then(|| self.0.values().map(|it| it.time).fold(core, Duration::max))
     }
 
-    fn sum(&self, prefix: &str) -> Duration {
+    /// Of the threads whose names begin with `prefix`.
+    pub(crate) fn sum(&self, prefix: &str) -> Duration {
         self.0.values().filter(|it| it.name.starts_with(prefix)).map(|it| it.time).sum()
     }
 }
@@ -66,7 +67,7 @@ impl Thread {
 }
 
 /// Waits until no member has rewritten files for the time `idle`, or for `wait_max`. Returns the time until the last rewriting.
-pub(super) async fn wait_for_rewriting(
+pub(crate) async fn wait_for_rewriting(
     processes: &[u32],
     idle: Duration,
     wait_max: Duration,
