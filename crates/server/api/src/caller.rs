@@ -152,7 +152,7 @@ pub struct Connection {
     pub certificate: Option<String>,
     pub way_in: WayIn,
     /// The end of `--max-connection-age-grace`, shortly after which the member closes it.
-    pub(crate) deadline: Option<Instant>,
+    pub deadline: parking_lot::Mutex<Option<Instant>>,
     /// It has come to the peer port, with a certificate that members accept of each other.
     pub(super) has_peer_certificate: bool,
     /// The member has known all keyspaces that existed when the connection was opened.
@@ -202,7 +202,7 @@ impl Connection {
             remote_address,
             certificate,
             way_in: WayIn::default(),
-            deadline: None,
+            deadline: None.into(),
             has_peer_certificate: false,
             is_route_confirmed: false.into(),
             slot: Weak::new(),
@@ -217,10 +217,6 @@ impl Connection {
 
     pub fn with_way_in(self, way_in: WayIn) -> Connection {
         Connection { way_in, ..self }
-    }
-
-    pub fn with_deadline(self, deadline: Option<Instant>) -> Connection {
-        Connection { deadline, ..self }
     }
 
     pub fn with_slot(self, slot: &Arc<ConnectionSlot>) -> Connection {

@@ -5,11 +5,13 @@
 //!                                                                └▶ no call comes: enqueue it again
 //! ```
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::future::BoxFuture;
+use tokio::runtime::{self, Handle};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -22,10 +24,6 @@ use crate::watch::Watch;
 /// How long the task waits for the next call. Other consumers cannot get its value meanwhile.
 const NEXT_CALL_WAIT: Duration = Duration::from_secs(1);
 
-/// After so many failures, only the next call can save the value. The queue may have been dropped,
-/// and then its task must end.
-const PUT_BACK_ATTEMPTS_MAX: usize = 60;
-
 /// Adds a value below a prefix, in the layout of one kind of queue.
 pub(super) type Enqueue = fn(Client, String, Vec<u8>) -> BoxFuture<'static, Result<(), Error>>;
 
@@ -35,68 +33,82 @@ pub(super) struct Consumer {
     client: Client,
     first: Get,
     enqueue: Enqueue,
+    /// The removals whose calls were cancelled, the oldest first.
+    abandoned: Mutex<VecDeque<Removal>>,
+}
+
+/// The removal of one value, which its task shares with one call after the other.
+#[derive(Clone, Debug)]
+struct Removal {
     state: watch::Sender<State>,
+    runtime: runtime::Id,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    waiting_calls: usize,
+    has_call: bool,
     /// Reveals a call that was cancelled before the task could see it.
-    begun_calls: u64,
-    has_task: bool,
+    calls_count: u64,
+    has_ended: bool,
     /// A deleted key, or why there is none.
     result: Option<Result<KeyValue, Error>>,
 }
 
-/// Counts as waiting until it is dropped.
-struct Call<'a>(&'a Consumer);
+/// Leaves its removal to the next call if it is dropped early.
+struct Call<'a> {
+    consumer: &'a Consumer,
+    removal: Removal,
+}
 
-/// Takes one value. There is one at a time: two would compete for the same key.
-struct TakeTask(Arc<Consumer>);
+struct RemovalTask {
+    consumer: Arc<Consumer>,
+    removal: Removal,
+}
 
 impl Consumer {
     /// `sorted` reads the keys in the order in which they are taken.
     pub(super) fn new(client: &Client, sorted: Get, enqueue: Enqueue) -> Arc<Consumer> {
-        let state = watch::Sender::default();
-        Arc::new(Consumer { client: client.clone(), first: sorted.limit(1), enqueue, state })
+        let abandoned = Mutex::default();
+        Arc::new(Consumer { client: client.clone(), first: sorted.limit(1), enqueue, abandoned })
     }
 
     /// Cancel safe.
     pub(super) async fn dequeue(self: &Arc<Consumer>) -> Result<Bytes, Error> {
-        let _call = Call::begin(self);
         loop {
-            if let Some(result) = self.take_result() {
+            let call = Call { consumer: self, removal: self.continued_or_new() };
+            call.removal.state.send_modify(|state| {
+                state.has_call = true;
+                state.calls_count += 1;
+            });
+
+            call.removal.until(|state| state.result.is_some() || state.has_ended).await;
+            if let Some(result) = call.removal.take_result() {
+                call.removal.end();
                 return result.map(|kv| kv.value);
             }
-
-            if self.state.send_if_modified(|state| !std::mem::replace(&mut state.has_task, true)) {
-                tokio::spawn(TakeTask(Arc::clone(self)).run());
-            }
-            self.until(|state| state.result.is_some() || !state.has_task).await;
         }
     }
 
-    /// `None` if no call wants a value any more.
-    async fn take_first(&self) -> Result<Option<KeyValue>, Error> {
-        while self.is_wanted().await {
-            let found = tokio::select! {
-                found = self.find_first() => found?,
-                () = self.until_unwanted() => break,
-            };
-            let Some(kv) = found else { continue };
-            if !self.is_wanted().await {
-                break;
-            }
+    fn continued_or_new(self: &Arc<Consumer>) -> Removal {
+        let runtime = Handle::current().id();
+        let mut abandoned = self.abandoned();
+        abandoned.retain(|it| !it.is_over());
 
-            let take = Txn::new()
-                .when(Compare::mod_revision(kv.key.clone()).equals(kv.mod_revision))
-                .then(Delete::key(kv.key.clone()));
-            // Otherwise another program was faster.
-            if self.client.txn(take).await?.succeeded {
-                return Ok(Some(kv));
-            }
-        }
-        Ok(None)
+        // Another runtime may not run for a long time.
+        let finished = abandoned.iter().position(|it| it.state.borrow().result.is_some());
+        let usable = finished.or_else(|| abandoned.iter().position(|it| it.runtime == runtime));
+
+        usable.and_then(|index| abandoned.remove(index)).unwrap_or_else(|| {
+            let removal = Removal { state: watch::Sender::default(), runtime };
+            tokio::spawn(
+                RemovalTask { consumer: Arc::clone(self), removal: removal.clone() }.run(),
+            );
+            removal
+        })
+    }
+
+    fn abandoned(&self) -> MutexGuard<'_, VecDeque<Removal>> {
+        self.abandoned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// If the queue is empty, it returns `None` as soon as that may have changed.
@@ -113,40 +125,114 @@ impl Consumer {
             Err(error) => Err(error),
         }
     }
+}
 
-    /// Enqueues the value that no call has fetched. It keeps the value if that surely fails.
-    async fn put_back(&self) {
-        let Some(Ok(kv)) = self.take_result() else { return };
-        let prefix = kv.key_str().rsplit_once('/').unwrap_or_default().0.to_owned();
+impl RemovalTask {
+    async fn run(self) {
+        let Some(result) = self.remove_first().await.transpose() else { return };
+        self.removal.state.send_modify(|state| state.result = Some(result));
 
-        match (self.enqueue)(self.client.clone(), prefix, kv.value.to_vec()).await {
-            Ok(()) => {}
-            Err(error) if error.may_have_been_executed() => {
-                tracing::warn!(key = %kv.key_str(), %error, "a value of a queue may be lost");
+        loop {
+            // A write during an outage would have an unknown outcome, so a read goes first.
+            let probe = async {
+                self.removal.until_unwanted().await;
+                self.consumer.client.get(self.consumer.first.clone().keys_only()).await
+            };
+            let probed = tokio::select! {
+                () = self.removal.until(|state| !matches!(state.result, Some(Ok(_)))) => return,
+                probed = probe => probed,
+            };
+
+            if !probed.is_err_and(|error| error.is_temporary())
+                && let Err(error) = self.put_back().await
+                && (error.may_have_been_executed() || !error.is_temporary())
+            {
+                return tracing::warn!(%error, "the value of a cancelled dequeue may be lost");
             }
-            Err(_) => self.state.send_modify(|state| state.result = Some(Ok(kv))),
         }
     }
 
+    /// `None` if no call wants a value any more.
+    async fn remove_first(&self) -> Result<Option<KeyValue>, Error> {
+        let RemovalTask { consumer, removal } = self;
+        let has_call = || removal.state.borrow().has_call;
+        let is_forgettable = |error: &Error| error.is_temporary() && !has_call();
+
+        let mut has_read_again = false;
+        while removal.is_wanted().await {
+            let found = tokio::select! {
+                found = consumer.find_first() => found,
+                () = removal.until_unwanted() => break,
+            };
+            if found.as_ref().is_err_and(is_forgettable) {
+                break;
+            }
+            let Some(kv) = found? else { continue };
+
+            // The next call may find another key first. Short calls must make progress, though.
+            if !has_call() && !std::mem::replace(&mut has_read_again, true) {
+                continue;
+            }
+            if !removal.is_wanted().await {
+                break;
+            }
+
+            let remove = Txn::new()
+                .when(Compare::mod_revision(kv.key.clone()).equals(kv.mod_revision))
+                .then(Delete::key(kv.key.clone()));
+            match consumer.client.txn(remove).await {
+                Ok(answer) if answer.succeeded => return Ok(Some(kv)),
+                Err(error) if error.may_have_been_executed() || !is_forgettable(&error) => {
+                    return Err(error);
+                }
+                // Another program was faster, or nothing has happened.
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Enqueues the value that no call has fetched. It keeps the value if that surely fails.
+    async fn put_back(&self) -> Result<(), Error> {
+        let Some(Ok(kv)) = self.removal.take_result() else { return Ok(()) };
+        let prefix = kv.key_str().rsplit_once('/').unwrap_or_default().0.to_owned();
+        let added =
+            (self.consumer.enqueue)(self.consumer.client.clone(), prefix, kv.value.to_vec());
+
+        added.await.inspect_err(|error| {
+            if !error.may_have_been_executed() {
+                self.removal.state.send_modify(|state| state.result = Some(Ok(kv)));
+            }
+        })
+    }
+}
+
+impl Removal {
     fn take_result(&self) -> Option<Result<KeyValue, Error>> {
         let mut result = None;
-        self.state.send_if_modified(|state| {
-            result = state.result.take();
-            result.is_some()
-        });
+        self.state.send_modify(|state| result = state.result.take());
         result
+    }
+
+    fn end(&self) {
+        self.state.send_modify(|state| state.has_ended = true);
+    }
+
+    fn is_over(&self) -> bool {
+        let state = self.state.borrow();
+        state.has_ended && state.result.is_none()
     }
 
     /// Whether a call waits now, or begins soon.
     async fn is_wanted(&self) -> bool {
-        let begun_calls = self.state.borrow().begun_calls;
-        let call = self.until(|state| state.waiting_calls > 0 || state.begun_calls > begun_calls);
+        let calls_count = self.state.borrow().calls_count;
+        let call = self.until(|state| state.has_call || state.calls_count > calls_count);
         timeout(NEXT_CALL_WAIT, call).await.is_ok()
     }
 
     async fn until_unwanted(&self) {
         while self.is_wanted().await {
-            self.until(|state| state.waiting_calls == 0).await;
+            self.until(|state| !state.has_call).await;
         }
     }
 
@@ -156,49 +242,17 @@ impl Consumer {
     }
 }
 
-impl TakeTask {
-    async fn run(self) {
-        let TakeTask(consumer) = &self;
-        // An earlier task may have left a result.
-        if consumer.state.borrow().result.is_none() {
-            let result = consumer.take_first().await.transpose();
-            consumer.state.send_modify(|state| state.result = result);
-        }
-
-        for _ in 0..PUT_BACK_ATTEMPTS_MAX {
-            // A write during an outage would have an unknown outcome, so a read goes first.
-            let probe = async {
-                consumer.until_unwanted().await;
-                consumer.client.get(consumer.first.clone().keys_only()).await.is_ok()
-            };
-            tokio::select! {
-                () = consumer.until(|state| state.result.is_none()) => return,
-                is_reachable = probe => if is_reachable {
-                    consumer.put_back().await;
-                },
-            }
-        }
-    }
-}
-
-impl Drop for TakeTask {
+impl Drop for RemovalTask {
     fn drop(&mut self) {
-        self.0.state.send_modify(|state| state.has_task = false);
-    }
-}
-
-impl Call<'_> {
-    fn begin(consumer: &Consumer) -> Call<'_> {
-        consumer.state.send_modify(|state| {
-            state.waiting_calls += 1;
-            state.begun_calls += 1;
-        });
-        Call(consumer)
+        self.removal.end();
     }
 }
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        self.0.state.send_modify(|state| state.waiting_calls -= 1);
+        self.removal.state.send_modify(|state| state.has_call = false);
+        if !self.removal.is_over() {
+            self.consumer.abandoned().push_back(self.removal.clone());
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Follows the leaders of an election.
 
+use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 
 use super::election::oldest;
@@ -101,7 +102,15 @@ impl Observer {
 
     async fn read(&mut self) -> Result<Option<KeyValue>, Error> {
         let read = || read_and_watch(self.client.clone(), self.name.clone());
-        let Some((leader, watcher)) = self.reading.finish(read).await? else { return Ok(None) };
+        let Some((mut leader, mut watcher)) = self.reading.finish(read).await? else {
+            return Ok(None);
+        };
+
+        // The result may have waited for this call.
+        while let Some(changed) = changed_leader(&mut watcher).now_or_never() {
+            let Some(changed) = changed? else { return Ok(None) };
+            leader = changed;
+        }
 
         self.watcher = Some(watcher);
         Ok(Some(leader))

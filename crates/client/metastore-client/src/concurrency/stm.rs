@@ -69,6 +69,8 @@ pub struct Stm {
     /// The current state of the keys that the last attempt has read.
     prefetched: BTreeMap<Vec<u8>, Read>,
     attempt: Attempt,
+    /// What a commit without a result has read and written. The next attempt must do both again.
+    unanswered: Option<Box<Stm>>,
 }
 
 /// After a failure or a cancellation, a program may repeat that one call or the whole transaction.
@@ -76,7 +78,7 @@ pub struct Stm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
     Sound,
-    /// The commit has not returned its result. Another commit repeats it, and a read begins anew.
+    /// The commit has had no result. Another commit repeats it, and other calls begin anew.
     Unanswered,
     /// The writes may build on those of an earlier attempt, so the commit reports a conflict.
     Mixed,
@@ -113,11 +115,20 @@ impl Client {
     #[must_use]
     pub fn stm(&self, isolation: Isolation) -> Stm {
         let (reads, writes, prefetched) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Stm { client: self.clone(), isolation, reads, writes, prefetched, attempt: Attempt::Sound }
+        Stm {
+            client: self.clone(),
+            isolation,
+            reads,
+            writes,
+            prefetched,
+            attempt: Attempt::Sound,
+            unanswered: None,
+        }
     }
 
     /// Runs `body` in a transaction, commits it, and returns what `body` has returned. After a
-    /// conflict it runs `body` again, which should therefore have no other effects.
+    /// conflict it runs another clone of `body`, which should therefore have no other effects. There
+    /// is no limit on the attempts, so put a timeout around it if you need one.
     ///
     /// ```
     /// # testkit::example!(run, client => {
@@ -157,6 +168,10 @@ impl Client {
                 Err(error) => return Err(error),
             };
 
+            // `body` has done without a read, and cannot have begun again.
+            if stm.attempt == Attempt::Mixed {
+                stm.attempt = Attempt::Sound;
+            }
             if stm.commit().await? {
                 return Ok(value);
             }
@@ -178,12 +193,10 @@ impl Stm {
     /// If no member answered, or without the permission.
     ///
     /// # Cancel safety
-    /// If it fails or is cancelled after a write, the next [`Stm::commit`] returns `false`. So the
-    /// program may repeat either this call or the whole transaction.
+    /// If it is cancelled after a write, or fails for a temporary reason, the next [`Stm::commit`]
+    /// returns `false`. So the program may repeat either this call or the whole transaction.
     pub async fn get(&mut self, key: impl Into<Vec<u8>>) -> Result<Option<Bytes>, Error> {
-        if self.attempt == Attempt::Unanswered {
-            self.begin(BTreeMap::new());
-        }
+        self.leave_unanswered();
 
         let key = key.into();
         if let Some(write) = self.writes.get(&key) {
@@ -216,6 +229,9 @@ impl Stm {
             if error.reason() == Some(Reason::Compacted) {
                 self.begin(BTreeMap::new());
                 self.attempt = Attempt::Compacted;
+            } else if !error.is_temporary() {
+                // Another attempt would fail in the same way.
+                self.attempt = attempt;
             }
         })?;
         self.attempt = attempt;
@@ -269,9 +285,7 @@ impl Stm {
     }
 
     fn write(&mut self, key: Vec<u8>, put: Option<Put>) {
-        if self.attempt == Attempt::Unanswered {
-            self.attempt = if self.reads.is_empty() { Attempt::Sound } else { Attempt::Mixed };
-        }
+        self.leave_unanswered();
         self.writes.insert(key, put);
     }
 
@@ -292,14 +306,15 @@ impl Stm {
     ///
     /// # Errors
     /// If it was refused, or no member answered. After an error, [`Error::may_have_been_executed`] says whether it may be
-    /// written. If so, find that out before you repeat it, for example by a key that only this
-    /// transaction writes. The next [`Stm::get`] begins a new transaction.
+    /// written. If so, find that out before you repeat it, for example with [`Client::get`] of a key
+    /// that only this transaction writes. The next read or write begins a new attempt, whose commit
+    /// returns `false` unless it has read and written the same keys again.
     ///
     /// # Cancel safety
     /// If it is cancelled, the transaction may still be written, as after such an error.
     #[must_use = "if it is false, the transaction must be repeated"]
     pub async fn commit(&mut self) -> Result<bool, Error> {
-        if matches!(self.attempt, Attempt::Mixed | Attempt::Compacted) {
+        if matches!(self.attempt, Attempt::Mixed | Attempt::Compacted) || self.is_partial() {
             // The next attempt need not wait for them again, and its commit compares them.
             let mut reads = std::mem::take(&mut self.reads);
             reads.retain(|_, _| self.isolation != Isolation::ReadCommitted);
@@ -313,6 +328,21 @@ impl Stm {
         let succeeded = answer.succeeded;
         self.begin(if succeeded { BTreeMap::new() } else { self.refreshed(answer) });
         Ok(succeeded)
+    }
+
+    fn leave_unanswered(&mut self) {
+        if self.attempt == Attempt::Unanswered {
+            let last = std::mem::replace(self, self.client.stm(self.isolation));
+            self.unanswered = Some(Box::new(Stm { unanswered: None, ..last }));
+        }
+    }
+
+    /// Whether the program may rely on reads or writes from before a commit without a result.
+    fn is_partial(&self) -> bool {
+        self.unanswered.as_ref().is_some_and(|last| {
+            last.reads.keys().any(|key| !self.reads.contains_key(key))
+                || last.writes.keys().any(|key| !self.writes.contains_key(key))
+        })
     }
 
     fn begin(&mut self, prefetched: BTreeMap<Vec<u8>, Read>) {

@@ -30,6 +30,29 @@ async fn a_value_that_no_call_fetches_goes_to_another_consumer() {
 }
 
 #[tokio::test]
+async fn a_consumer_whose_runtime_rests_holds_up_no_clone() {
+    let cluster = Cluster::single(&[]);
+    let queue = PriorityQueue::new(&cluster.client().await, "jobs");
+    for job in ["first", "second"] {
+        queue.enqueue(job, 0).await.unwrap();
+    }
+
+    let clone = queue.clone();
+    let resting = tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            assert_eq!(clone.dequeue().await.unwrap(), "first");
+            assert!(clone.dequeue().now_or_never().is_none());
+        });
+        runtime
+    });
+    let resting = resting.await.unwrap();
+
+    assert_eq!(timeout(PATIENCE, queue.dequeue()).await.unwrap().unwrap(), "second");
+    resting.shutdown_background();
+}
+
+#[tokio::test]
 async fn the_key_of_a_very_late_request_blocks_nobody() {
     let cluster = Cluster::single(&[]);
     let client = cluster.client().await;
@@ -58,7 +81,7 @@ async fn after_a_failed_commit_another_commit_repeats_it_and_a_read_begins_anew(
     }
 
     assert_eq!(stm.get("balance").await.unwrap().unwrap(), "100");
-    assert!(stm.commit().await.unwrap());
+    assert!(!stm.commit().await.unwrap(), "the write is missing");
 }
 
 #[tokio::test]

@@ -23,9 +23,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// A failure is reported after this time. A person may be waiting, who has mistyped an address.
 const WARNING_AFTER: Duration = Duration::from_secs(1);
 
-/// The errors that S3 wants to have repeated, although their status is 200 or 400.
-const TEMPORARY_CODES: [&str; 3] =
-    ["<Code>InternalError<", "<Code>SlowDown<", "<Code>RequestTimeout<"];
+/// The errors that S3 wants to have repeated, although their status says otherwise.
+const TEMPORARY_CODES: [&str; 7] = [
+    "InternalError",
+    "SlowDown",
+    "RequestTimeout",
+    "OperationAborted",
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+];
 
 /// The pauses after consecutive failures.
 pub(super) struct Backoff {
@@ -135,7 +142,10 @@ fn is_temporary(status: StatusCode, body: &str) -> bool {
     match status {
         StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => true,
         StatusCode::NOT_IMPLEMENTED => false,
-        _ => status.is_server_error() || TEMPORARY_CODES.iter().any(|code| body.contains(code)),
+        _ => {
+            status.is_server_error()
+                || TEMPORARY_CODES.iter().any(|code| body.contains(&format!("<Code>{code}<")))
+        }
     }
 }
 

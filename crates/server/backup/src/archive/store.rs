@@ -38,6 +38,9 @@ use super::upload::Uploader;
 /// The beginning of a backup that shows which key and which release it needs.
 const BACKUP_HEADING_BYTES: u64 = 256 << 10;
 
+/// Downloads of a backup that seems damaged. Perhaps only its way from the store was.
+const DOWNLOADS_MAX: usize = 2;
+
 /// An incomplete backup in a directory is deleted if nobody has written to it for this time.
 pub(crate) const BACKUP_ABANDONED: Duration = Duration::from_secs(3600);
 
@@ -315,8 +318,13 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<Option<Checked>> {
         let path = self.path_of(name);
-        let read = self.read(&path, master, None, u64::MAX).await;
-        Ok(read.with_context(|| format!("read {path}"))?.ok())
+        for _ in 0..DOWNLOADS_MAX {
+            let read = self.read(&path, master, None, u64::MAX).await;
+            if let Ok(checked) = read.with_context(|| format!("read {path}"))? {
+                return Ok(Some(checked));
+            }
+        }
+        Ok(None)
     }
 
     /// Reads a backup for the newest change of one key.
@@ -407,7 +415,8 @@ impl BackupFolder {
         Ok(sizes.collect())
     }
 
-    /// Copies a backup to a file. `report` gets the number of bytes in each step.
+    /// Copies a backup to a file. `report` gets the number of bytes in each step. Whoever opens the
+    /// file reports damage that all downloads have had.
     ///
     /// # Errors
     /// It cannot be read or written.
@@ -415,20 +424,32 @@ impl BackupFolder {
         &self,
         name: &BackupName,
         file: &Path,
+        master: Option<&MasterKeys>,
         report: &dyn Fn(u64),
     ) -> Result<()> {
         let path = self.path_of(name);
-        let copy = async || -> Result<()> {
+        let copy = async |is_first: bool| -> Result<Result<Checked, BadBackup>> {
             let mut content = self.begin_download(&path).await?;
-            // Nobody else needs this thread.
+            let mut check = Ok(BackupCheck::new(content.size_bytes(), master));
+
+            // Only other downloads need this thread.
             let mut file = std::fs::File::create(file)?;
             while let Some(bytes) = content.next().await? {
                 file.write_all(&bytes)?;
-                report(bytes.len() as u64);
+                check = check.and_then(|mut check| check.push(&bytes).map(|()| check));
+                report(if is_first { bytes.len() as u64 } else { 0 });
             }
-            Ok(())
+            Ok(check.and_then(BackupCheck::finish))
         };
-        copy().await.with_context(|| format!("copy {path} to {}", file.display()))
+
+        for attempt in 0..DOWNLOADS_MAX {
+            let checked = copy(attempt == 0).await;
+            let checked = checked.with_context(|| format!("copy {path} to {}", file.display()))?;
+            if checked.err().is_none_or(|bad| is_unreadable(&bad)) {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 

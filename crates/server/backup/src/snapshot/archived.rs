@@ -34,6 +34,7 @@ use super::opened::Opened;
 use crate::archive::store::BackupStore;
 use crate::arguments::{Arguments, BadArguments};
 use choice::{Scope, Wanted};
+use contents::Contents;
 use reading::Reading;
 use selection::Selection;
 use tenants::Tenants;
@@ -83,9 +84,9 @@ impl Archive {
         let cluster = self.cluster.map_or_else(|| contents.only_cluster(&self.address), Ok)?;
         let labels = contents.tenants_of(cluster).filter(|it| !skipped.contains(it.name.as_str()));
         let named = labels.map(|label| (label.name.as_str(), label.directory())).collect();
-        let selection = self.select(&reading, cluster, named, Scope::Cluster)?;
+        let selection = self.select(&reading, &contents, cluster, named, Scope::Cluster)?;
         let backups = reading.list(cluster)?;
-        let mut warning = None;
+        let mut warning = selection.warning.clone();
         let selected = selection
             .filter_or_warn(DEFAULT_NAME, cluster, &backups, |text| warning = Some(text))?;
         let plan = Plan::new(&selected, self.moment)?;
@@ -126,13 +127,8 @@ impl Archive {
         let cluster = self.cluster.map_or_else(|| contents.only_cluster(&self.address), Ok)?;
         let directories = contents.directories_of(cluster, name)?;
         let has_several = directories.len() > 1;
-        let mut named: Vec<_> = directories.iter().map(|directory| (name, *directory)).collect();
-        if self.branch.is_given() {
-            // The number may be that of another tenant's branch.
-            let others = contents.tenants_of(cluster).filter(|label| label.name != name);
-            named.extend(others.map(|label| (label.name.as_str(), label.directory())));
-        }
-        let selection = self.select(&reading, cluster, named, Scope::Keyspace(name))?;
+        let named = directories.iter().map(|directory| (name, *directory)).collect();
+        let selection = self.select(&reading, &contents, cluster, named, Scope::Keyspace(name))?;
         let listed =
             directories.into_iter().map(|directory| Ok((directory, reading.list(directory)?)));
         let mut directories = listed.collect::<Result<Vec<_>>>()?;
@@ -157,6 +153,7 @@ impl Archive {
                 plan => plan?,
             };
             let mut opened = reading.open(directory, &plan, report)?;
+            opened.warning.clone_from(&selection.warning);
             warn_of_branches(&mut opened, name, &backups, &plan);
             if has_several {
                 opened.warn(&format!(
@@ -173,6 +170,7 @@ impl Archive {
     fn select(
         &self,
         reading: &Reading<'_>,
+        contents: &Contents,
         cluster: ClusterId,
         mut directories: Vec<(&str, ClusterId)>,
         scope: Scope<'_>,
@@ -180,7 +178,10 @@ impl Archive {
         if directories.iter().all(|(_, directory)| *directory != cluster) {
             directories.push((DEFAULT_NAME, cluster));
         }
-        Selection::read(reading, &directories, &self.branch, scope, self.moment)
+
+        let tenants = contents.tenants_of(cluster).map(|it| (it.name.as_str(), it.directory()));
+        let others: Vec<_> = tenants.filter(|it| !directories.contains(it)).collect();
+        Selection::read(reading, &directories, &others, &self.branch, scope, self.moment)
     }
 
     fn reading<'a>(&self, master: Option<&'a MasterKeys>, target: &'a Path) -> Result<Reading<'a>> {

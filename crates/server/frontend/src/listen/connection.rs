@@ -39,7 +39,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tower::ServiceExt;
 
-use super::age::{AgeLimit, wait_until};
+use super::age::{AgeLimit, until_passed};
 use super::coalescing::CoalescingWriter;
 use super::opening::OpenedSocket;
 use super::protocol::{Drain, Protocols, until_stopped_and_idle};
@@ -229,19 +229,22 @@ impl Server {
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
         let socket = ClientSocket::new(socket, memory.clone(), &self.limits);
         let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
-        let connection = Arc::new(connection.with_slot(slot).with_deadline(deadlines.close));
+        let connection = Arc::new(connection.with_slot(slot));
+        *connection.deadline.lock() = deadlines.close;
         charge_to_tenant(routes, &connection);
         let routes = Arc::new(routes.clone());
         let next_protocol = NextProtocol::default();
-        let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
-        let respond = move |mut request: Request<Incoming>| {
+        let respond = |mut request: Request<Incoming>| {
+            if !is_http2 {
+                self.age_limit.postpone(&connection.deadline);
+            }
             if request.headers().contains_key(header::UPGRADE) {
-                request.extensions_mut().insert(next.clone());
+                request.extensions_mut().insert(next_protocol.clone());
             }
             if let Some(member) = &member {
                 request.extensions_mut().insert(member.clone());
             }
-            handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
+            handle(Arc::clone(&routes), Arc::clone(&connection), request, self.limits.header_bytes)
         };
 
         let socket = CoalescingWriter::new(socket);
@@ -267,7 +270,8 @@ impl Server {
 
         let closed = async {
             tokio::select! {
-                () = wait_until(deadlines.close, self.until_grace_ends(&drain.shutdown)) => {}
+                () = until_passed(&connection.deadline) => {}
+                () = self.until_grace_ends(&drain.shutdown) => {}
                 () = slot.until_rejected() => {
                     METRICS.refused("connections");
                     tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");

@@ -63,10 +63,10 @@ pub(super) fn temporary(folder: &Path, more: Vec<String>) -> Result<Box<Loaded>,
     ];
 
     let given = parse(&more)?;
-    if given.get("data-dir").is_some() || given.get("config-file").is_some() {
-        return Err(
-            "a temporary member takes no --data-dir or --config-file: use Member::start".to_owned()
-        );
+    if let Some(flag) =
+        ["data-dir", "wal-dir", "config-file"].into_iter().find(|it| given.get(it).is_some())
+    {
+        return Err(format!("a temporary member takes no --{flag}: use Member::start"));
     }
     // The members of one cluster need the same token.
     if given.get("initial-cluster").is_none() {

@@ -167,6 +167,15 @@ fn a_branch_leaves_out_what_another_history_has_added_to_an_idle_keyspace() {
 
         let keys = snapshot(&member, "keys store --keyspace blog --branch 0").expect("the keys");
         assert!(keys.contains("common"), "{keys}");
+
+        if busy == "shop" {
+            assert_eq!(restore_from(&member, "store --branch 0,shop=0", keyspaces).1, first);
+            let (printed, _) = restore_from(&member, "store --branch shop=0", keyspaces);
+            assert!(
+                printed.contains("of another history than branch 0 of keyspace shop"),
+                "{printed}"
+            );
+        }
     }
 }
 

@@ -62,6 +62,8 @@ pub(crate) enum Failure {
     LostResponse,
     BrokenBody,
     Silence,
+    /// It strikes only downloads.
+    ShortBody,
 }
 
 type Body = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
@@ -177,7 +179,7 @@ impl S3 {
             Some(Fault::Once(Failure::BrokenBody) | Fault::BrokenDownloads) => {
                 body.truncate(length / 2)
             }
-            Some(Fault::ShortDownloads) => {
+            Some(Fault::ShortDownloads | Fault::Once(Failure::ShortBody)) => {
                 length /= 2;
                 body.truncate(length);
             }
@@ -231,6 +233,7 @@ impl Content {
             Fault::BrokenDownloads | Fault::ShortDownloads => {
                 line.starts_with("GET") && !line.contains('?')
             }
+            Fault::Once(Failure::ShortBody) if line.contains('?') => false,
             Fault::Once(_) => !self.failed.remove(&line) && self.failed.insert(line),
             Fault::Far => {
                 self.waiting_requests += 1;

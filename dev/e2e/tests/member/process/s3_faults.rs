@@ -37,8 +37,13 @@ fn assert_restores(s3: &S3, flags: &str, revision: usize) {
 #[tokio::test]
 async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
     let timeout = "--backup-request-timeout=1s";
-    let failures =
-        [Failure::Unavailable, Failure::LostResponse, Failure::BrokenBody, Failure::Silence];
+    let failures = [
+        Failure::Unavailable,
+        Failure::LostResponse,
+        Failure::BrokenBody,
+        Failure::Silence,
+        Failure::ShortBody,
+    ];
 
     for fault in failures.map(Fault::Once).into_iter().chain([Fault::ObjectLock]) {
         let s3 = S3::start();

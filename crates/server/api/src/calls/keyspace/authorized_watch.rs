@@ -56,7 +56,9 @@ pub(super) struct WatchState {
     timer: Option<Pin<Box<Sleep>>>,
     /// Steps that have sent events.
     steps: u32,
-    /// Its connection is too old. It ends once its watchers know where to resume.
+    /// When its connection is too old.
+    deadline: Option<tokio::time::Instant>,
+    /// The deadline has passed. It ends once its watchers know where to resume.
     is_ending: bool,
 }
 
@@ -82,6 +84,7 @@ impl WatchState {
             catch_up_revisions_max: CATCH_UP_REVISIONS_MAX,
             catch_up_bytes_max: CATCH_UP_BYTES_MAX,
         };
+        let deadline = *caller.connection.deadline.lock();
         Ok(WatchState {
             identity: Identity::ANONYMOUS,
             context: api.watch_context(&Principal::Client(None)),
@@ -95,6 +98,7 @@ impl WatchState {
             opened: Instant::now(),
             timer: None,
             steps: 0,
+            deadline,
             is_ending: false,
         })
     }
@@ -298,10 +302,9 @@ impl WatchState {
     }
 
     fn poll_tick(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let deadline = self.caller.connection.deadline;
         let tick = self.stream.next_tick_ms();
         let tick = tick.map(|tick_ms| (self.opened + Duration::from_millis(tick_ms)).into());
-        let due = tick.into_iter().chain(deadline).min();
+        let due = tick.into_iter().chain(self.deadline).min();
         let Some(due) = due.filter(|_| !self.is_ending) else { return Poll::Pending };
 
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
@@ -311,7 +314,7 @@ impl WatchState {
         ready!(timer.as_mut().poll(context));
 
         let begun = Instant::now();
-        self.is_ending = Some(due) == deadline;
+        self.is_ending = Some(due) == self.deadline;
         if self.is_ending {
             self.stream.notify_all();
         } else {

@@ -18,7 +18,7 @@ use crate::arguments::BadArguments;
 /// The value of `--branch`, such as `0` or `0,shop=1`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Wanted {
-    history: Option<Branch>,
+    pub(super) history: Option<Branch>,
     of_tenants: BTreeMap<String, Branch>,
 }
 
@@ -159,7 +159,7 @@ impl Wanted {
 
     /// The branch that the number names: that of `default` if it has several, or else that of the
     /// keyspace which is read, or else that of the tenant which has left it first.
-    pub(super) fn named<'a>(
+    pub(super) fn numbered<'a>(
         &self,
         all: &'a [Candidate],
         scope: Scope<'_>,
@@ -174,6 +174,10 @@ impl Wanted {
             .filter(|it| !self.names_tenant(&it.keyspace))
             .filter(has_rival)
             .min_by_key(|it| (it.keyspace != DEFAULT_NAME, !scope.includes(it), it.end.time_ms))
+    }
+
+    pub(super) fn names_branch(&self, candidate: &Candidate) -> bool {
+        self.of_tenants.get(&candidate.keyspace) == Some(&candidate.end.branch)
     }
 
     pub(super) fn names_tenant(&self, name: &str) -> bool {
@@ -208,7 +212,7 @@ impl Wanted {
 }
 
 impl Scope<'_> {
-    pub(super) fn includes(self, candidate: &Candidate) -> bool {
+    fn includes(self, candidate: &Candidate) -> bool {
         match self {
             Scope::Cluster => true,
             Scope::Keyspace(name) => name == candidate.keyspace,
@@ -218,7 +222,7 @@ impl Scope<'_> {
 
 impl Candidate {
     /// The newest of its backups that may be read.
-    fn last(&self) -> BackupName {
+    pub(super) fn last(&self) -> BackupName {
         if let Some(Share::Through(last)) = self.share { last } else { self.end }
     }
 

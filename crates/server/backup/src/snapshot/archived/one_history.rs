@@ -12,13 +12,66 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use state::ClusterId;
+use state::catalog::DEFAULT_NAME;
 use storage::archive::{BackupName, Origin};
 
-use super::choice::{Candidate, Share};
+use super::choice::{Candidate, Share, Wanted};
 use super::reading::Reading;
 
+/// Follows the first of the `named` branches that the flag's branch of `default` has a share in.
+pub(super) fn follow<'a>(
+    reading: &Reading<'_>,
+    wanted: &Wanted,
+    named: &'a [Candidate],
+    all: &mut [Candidate],
+) -> Result<Option<&'a Candidate>> {
+    let has_histories = all.iter().filter(|it| it.keyspace == DEFAULT_NAME).count() > 1;
+    let is_ruled_out = |it: &Candidate| {
+        it.keyspace == DEFAULT_NAME && has_histories && Some(it.end.branch) != wanted.history
+    };
+
+    for branch in named {
+        let following = all.iter_mut().filter(|it| !wanted.names_tenant(&it.keyspace));
+        assign_shares(reading, branch, following)?;
+        all.iter_mut().filter(|it| is_ruled_out(it)).for_each(|it| it.share = Some(Share::Nothing));
+
+        let fits = |it: &Candidate| it.keyspace == DEFAULT_NAME && it.share != Some(Share::Nothing);
+        if !wanted.names_tenant(&branch.keyspace) || all.iter().any(fits) {
+            return Ok(Some(branch));
+        }
+        all.iter_mut().for_each(|it| it.share = None);
+    }
+    Ok(None)
+}
+
+/// A warning unless the `chosen` backups have the history of `named`.
+pub(super) fn doubt(
+    reading: &Reading<'_>,
+    named: &Candidate,
+    chosen: &[Candidate],
+) -> Result<Option<String>> {
+    let branch = format!("branch {} of keyspace {}", named.end.branch.0, named.keyspace);
+    let Some(checked) = reading.inspect(named.directory, &named.end)? else {
+        return Ok(Some(format!(
+            "the last backup in {branch} cannot be read, so other keyspaces may be of another history: --time chooses an earlier state"
+        )));
+    };
+    let Some(history) = &checked.origin else { return Ok(None) };
+
+    for other in chosen {
+        let backups = Backups { reading, directory: other.directory, history };
+        if backups.belongs(&other.last())? == Some(false) {
+            return Ok(Some(format!(
+                "keyspace {} is of another history than {branch}",
+                other.keyspace
+            )));
+        }
+    }
+    Ok(None)
+}
+
 /// Sets the [`Share`] of each candidate in the history of `named`, if that has an origin.
-pub(super) fn assign_shares<'a>(
+fn assign_shares<'a>(
     reading: &Reading<'_>,
     named: &Candidate,
     all: impl Iterator<Item = &'a mut Candidate>,
@@ -43,10 +96,18 @@ pub(super) fn assign_shares<'a>(
             branch.share = belongs.map(|belongs| if belongs { Share::All } else { Share::Nothing });
         }
 
-        if branches.iter().all(|branch| branch.share == Some(Share::Nothing)) {
-            let names = reading.list(directory)?;
-            for branch in branches {
-                branch.share = Some(backups.beginning(branch.end.branch.select(&names))?);
+        if branches.iter().any(|branch| branch.share == Some(Share::All)) {
+            continue;
+        }
+
+        let names = reading.list(directory)?;
+        let shares = branches.iter().map(|it| backups.beginning(it.end.branch.select(&names)));
+        let shares = shares.collect::<Result<Vec<_>>>()?;
+
+        // A last backup that cannot be read may belong to the history. Then the numbers decide.
+        if branches.iter().all(|branch| !shares.contains(&Share::Through(branch.end))) {
+            for (branch, share) in branches.into_iter().zip(shares) {
+                branch.share = Some(share);
             }
         }
     }

@@ -105,7 +105,8 @@ impl<'a> Reading<'a> {
         if is_remote {
             let report = RefCell::new(counter("copy", size_bytes, report));
             let report = |bytes| report.borrow_mut()(bytes);
-            let download = async |name| folder.download(name, &copy(name), &report).await;
+            let download =
+                async |name| folder.download(name, &copy(name), self.master, &report).await;
             let downloads = stream::iter(&names).map(Ok);
             task::block_on(
                 &self.runtime,

@@ -10,7 +10,7 @@ use state::catalog::DEFAULT_NAME;
 use storage::archive::{BackupName, Branch, Moment, Plan, branches};
 
 use super::choice::{Candidate, ChoiceError, Scope, Wanted, choose};
-use super::one_history::assign_shares;
+use super::one_history;
 use super::reading::Reading;
 use super::time;
 
@@ -20,51 +20,52 @@ pub(super) struct Selection {
     chosen: Option<Vec<Candidate>>,
     /// Whether the operator has passed `--branch`.
     pub(super) is_explicit: bool,
+    /// Why the keyspaces may be of different histories.
+    pub(super) warning: Option<String>,
 }
 
 impl Selection {
     /// Chooses among the branches in these directories, each of which comes with the name of its keyspace.
+    /// The command reads no keyspace in `others`, but `--branch` may mean one of their branches.
     pub(super) fn read(
         reading: &Reading<'_>,
         directories: &[(&str, ClusterId)],
+        others: &[(&str, ClusterId)],
         wanted: &Wanted,
         scope: Scope<'_>,
         moment: Moment,
     ) -> Result<Selection> {
         let is_explicit = wanted.is_given();
         if matches!(moment, Moment::Time(_)) && !is_explicit {
-            return Ok(Selection { chosen: None, is_explicit });
+            return Ok(Selection { chosen: None, is_explicit, warning: None });
         }
-        let mut all = Vec::new();
-        for &(name, directory) in directories {
-            let backups = reading.list(directory).with_context(|| format!("keyspace {name}"))?;
-            all.extend(branches(&backups).into_iter().map(|end| Candidate {
-                keyspace: name.to_owned(),
-                directory,
-                end,
-                histories: vec![end.branch],
-                share: None,
-                // A gap in the last branch is an error, and no reason to take an older one.
-                has_moment: moment == Moment::Newest
-                    || Plan::new(&end.branch.select(&backups), moment).is_ok(),
-            }));
-        }
-        all.sort_by_key(|it| Reverse((it.end.time_ms, it.end.branch)));
 
-        let named = wanted.named(&all, scope).cloned();
-        all.retain(|it| it.keyspace == DEFAULT_NAME || scope.includes(it));
+        let mut all = candidates(reading, directories, moment)?;
         assign_histories(reading, &mut all)?;
-        if let Some(named) = named {
-            let following = all.iter_mut().filter(|it| !wanted.names_tenant(&it.keyspace));
-            assign_shares(reading, &named, following)?;
-        }
 
-        match choose(&all, wanted, scope, moment) {
-            Ok(chosen) => {
-                Ok(Selection { chosen: Some(chosen.into_iter().cloned().collect()), is_explicit })
-            }
-            Err(error) => bail!("{error}:\n{}", describe(reading, &all, &error)?),
+        // A tenant may be skipped because its directory cannot be listed.
+        let others = others.chunks(1).filter(|_| is_explicit);
+        let others: Vec<_> =
+            others.filter_map(|it| candidates(reading, it, moment).ok()).flatten().collect();
+        let known = [&all[..], &others].concat();
+
+        let of_tenants =
+            known.iter().filter(|it| wanted.history.is_some() && wanted.names_branch(it));
+        let named: Vec<_> = of_tenants.chain(wanted.numbered(&known, scope)).cloned().collect();
+        let followed = one_history::follow(reading, wanted, &named, &mut all)?;
+
+        if let Scope::Keyspace(_) = scope {
+            all.extend(others);
         }
+        let chosen: Vec<_> = match choose(&all, wanted, scope, moment) {
+            Ok(chosen) => chosen.into_iter().cloned().collect(),
+            Err(error) => bail!("{error}:\n{}", describe(reading, &all, &error)?),
+        };
+
+        let named = followed.or_else(|| chosen.iter().find(|it| wanted.names_branch(it)));
+        let warning =
+            named.map_or(Ok(None), |named| one_history::doubt(reading, named, &chosen))?;
+        Ok(Selection { chosen: Some(chosen), is_explicit, warning })
     }
 
     /// Those of the backups in a directory that are in a chosen branch.
@@ -98,6 +99,31 @@ impl Selection {
         }
         Ok(backups.to_vec())
     }
+}
+
+/// The branches in these directories, with the one that was written last at the front.
+fn candidates(
+    reading: &Reading<'_>,
+    directories: &[(&str, ClusterId)],
+    moment: Moment,
+) -> Result<Vec<Candidate>> {
+    let mut all = Vec::new();
+    for &(name, directory) in directories {
+        let backups = reading.list(directory).with_context(|| format!("keyspace {name}"))?;
+        all.extend(branches(&backups).into_iter().map(|end| Candidate {
+            keyspace: name.to_owned(),
+            directory,
+            end,
+            histories: vec![end.branch],
+            share: None,
+            // A gap in the last branch is an error, and no reason to take an older one.
+            has_moment: moment == Moment::Newest
+                || Plan::new(&end.branch.select(&backups), moment).is_ok(),
+        }));
+    }
+
+    all.sort_by_key(|it| Reverse((it.end.time_ms, it.end.branch)));
+    Ok(all)
 }
 
 /// Matches the branches of tenants with those of `default`, by their origins. Times cannot do that, because the first backups of a
