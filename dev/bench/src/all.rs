@@ -23,13 +23,14 @@ use crate::report::Table;
 use pages::Pages;
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
-const SECTIONS: [(&str, &str); 16] = [
+const SECTIONS: [(&str, &str); 17] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     ("limits", "limits ONE --only=stalled,compaction --keys=50000 --seconds=1 --rounds=1"),
     ("floods", "limits ONE --only=bounded --seconds=1"),
     ("interfaces", "interfaces ONE --seconds=0.3 --rounds=3"),
     ("security", "security ONE --seconds=1 --rounds=3"),
     ("stored", "clients BOTH ETCD SHRINK ROUNDS --only=stored"),
+    ("in-turn", "clients BOTH ETCD SHRINK --rounds=1 --only=in-turn"),
     ("leases", "clients BOTH ETCD SHRINK ROUNDS --only=leases"),
     ("reconnects", "clients BOTH ETCD SHRINK ROUNDS --only=failover"),
     ("failover", "failover MEMORY ETCD --times=7"),
@@ -48,7 +49,7 @@ const SECTIONS: [(&str, &str); 16] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, leases, reconnects, keyspaces, regions and those of Kubernetes
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, in-turn, leases, reconnects, keyspaces, regions and those of Kubernetes
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all tables but --sections. Use it on the machine that the page names

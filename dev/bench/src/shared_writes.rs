@@ -90,13 +90,9 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Tabl
     ];
     let mut report = Report::new(out, table)?;
     for (what, writes, writes_max) in &gets {
-        let locks = writes.iter().filter(|write| write.may_lock).count();
+        let locks = locks(writes);
         report.add(&row(&format!("shared writes of {what}"), writes.len(), *writes_max)?)?;
-        report.add(&row(
-            &format!("shared locks and compare-and-swaps of {what}"),
-            locks,
-            Some(0.0),
-        )?)?;
+        report.add(&row(&format!("shared locks of {what}"), locks, Some(0.0))?)?;
     }
 
     let missed = report.missed();
@@ -105,6 +101,20 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Tabl
     }
     ensure!(missed == 0 || options.report_only, "limits missed: {missed}");
     Ok(())
+}
+
+/// A lock is taken, and later released at the same address. A rate limit writes only once.
+fn locks(writes: &[MemoryWrite]) -> usize {
+    let mut held = BTreeSet::new();
+    let mut released = 0;
+    for write in writes {
+        if held.remove(&write.word) {
+            released += 1;
+        } else if write.may_lock {
+            held.insert(write.word);
+        }
+    }
+    released
 }
 
 fn row(what: &str, count: usize, limit: Option<f64>) -> Result<Row> {
@@ -196,7 +206,8 @@ fn thread_named(process: u32, name: &str) -> Result<i32> {
 
 fn functions(process: u32, writes: &[MemoryWrite]) -> Result<String> {
     let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
-    let base = u64::from_str_radix(maps.split('-').next().unwrap_or_default(), 16)?;
+    let program = maps.lines().find(|line| line.contains('/')).context("no file is mapped")?;
+    let base = u64::from_str_radix(program.split('-').next().unwrap_or_default(), 16)?;
 
     let mut command = Command::new("addr2line");
     command.args([

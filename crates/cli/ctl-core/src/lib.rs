@@ -15,4 +15,5 @@ pub mod join;
 pub mod keyspaces;
 pub mod options;
 pub mod output;
+pub mod program;
 pub mod snapshot;

@@ -8,13 +8,13 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::snapshot;
 use metastore_client::{Client, Config};
-use tokio::process::Command;
 use tokio::time::{Duration, sleep};
 
 use super::newest_revision;
@@ -106,7 +106,8 @@ impl Seed {
         command.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data_dir);
         command.args((!self.to_etcd).then_some("--follow")).args(&self.restore_flags);
         let program = program.display();
-        let status = command.stdout(report.child_output()).status().await.map_err(|error| {
+        command.stdout(report.child_output());
+        let status = ctl_core::program::run(&mut command).await.map_err(|error| {
             let advice = format!(
                 "Run the command on the machine of the new member, with {program} in PATH."
             );

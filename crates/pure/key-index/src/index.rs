@@ -1,4 +1,4 @@
-//! The key index: key → versions, ordered, counted, read through views that never block.
+//! The key index: key → versions, ordered, counted, read through views.
 //!
 //! One writer ([`KeyIndex`]) and any number of readers ([`IndexReader`], [`IndexView`]).
 //!
@@ -206,9 +206,9 @@ impl KeyIndex {
     ///
     /// # Panics
     /// If `record` is a deletion or older than a change before it.
-    pub fn put(&mut self, mut record: Record) -> Option<Version> {
+    pub fn put(&mut self, record: Record) -> Option<Version> {
         assert!(record.is_put(), "{:?} is not a put", record.version());
-        self.add(&mut record)
+        self.add(&record)
     }
 
     /// Adds the deletion of a key that is live. (While loading also of one that is not: a sweep
@@ -216,9 +216,9 @@ impl KeyIndex {
     ///
     /// # Panics
     /// If `tombstone` is a put or older than a change before it.
-    pub fn delete(&mut self, mut tombstone: Record) -> Option<Version> {
+    pub fn delete(&mut self, tombstone: Record) -> Option<Version> {
         assert!(!tombstone.is_put(), "{:?} is not a deletion", tombstone.version());
-        self.add(&mut tombstone)
+        self.add(&tombstone)
     }
 
     /// Visits the live keys of `range` at `revision` in ascending order, unpublished ones included
@@ -326,11 +326,11 @@ impl KeyIndex {
         Visibility { revision, live_only: revision >= self.newest.main }
     }
 
-    /// Adds a put or a deletion that the caller keeps. That is much faster if the record has [no clone yet](Record::follow).
+    /// Adds a put or a deletion that the caller keeps.
     ///
     /// # Panics
     /// If `record` is older than a change before it.
-    pub fn add(&mut self, record: &mut Record) -> Option<Version> {
+    pub fn add(&mut self, record: &Record) -> Option<Version> {
         let version = record.version();
         assert!(version > self.newest, "{version:?} after {:?}", self.newest);
         self.newest = version;
@@ -359,7 +359,7 @@ impl KeyIndex {
         }
         match entry {
             Some(Entry::Slot { slot, live }) if live == lives => {
-                Record::store(slot.newest(), Some(record.clone()))
+                slot.newest().replace(Some(record.clone()));
             }
             _ => {
                 self.tree.set(record.clone());

@@ -13,20 +13,20 @@
 //! Newest first, the versions of a key form a chain through [`Record::previous`]; a sweep cuts the
 //! chain after the oldest version that somebody may still read.
 
+mod link;
 mod summary;
 pub mod wire;
 
 #[cfg(test)]
 mod tests;
 
-use std::mem::{self, ManuallyDrop};
-use std::ops::Deref;
+use std::mem;
 
-use arc_swap::{ArcSwapAny, Guard};
 use bytes::Bytes;
-use triomphe::{Arc, ThinArc};
+use triomphe::ThinArc;
 
 use crate::types::{LeaseId, Revision, Version};
+pub(crate) use link::{Link, LinkedKey};
 pub use summary::Summary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,21 +39,19 @@ pub enum RecordKind {
     Tombstone,
 }
 
-/// The fixed part of a record. Public only because [`Link`] names it.
+/// The fixed part of a record.
 ///
 /// Main and sub are separate fields because a [`Version`] is padded to 16 bytes: the one byte of `kind`
 /// would then take eight.
 #[derive(Debug)]
-pub struct RecordHead {
+struct RecordHead {
     main: Revision,
-    /// To drop a link, even an empty one, checks what every thread is reading, which takes longer than to decode a record. So the
-    /// record empties this one instead, and an empty link owns nothing.
-    previous: ManuallyDrop<Link>,
+    previous: Link,
     sub: u32,
     kind: RecordKind,
 }
 
-const _: () = assert!(mem::size_of::<RecordHead>() == 24, "every version of a key has one");
+const _: () = assert!(mem::size_of::<RecordHead>() == 32, "every version of a key has one");
 
 impl RecordHead {
     fn version(&self) -> Version {
@@ -61,23 +59,9 @@ impl RecordHead {
     }
 }
 
-/// Holds a record or nothing; can be read while its one writer changes it.
-pub type Link = ArcSwapAny<Option<ThinArc<RecordHead, u8>>>;
-
 /// A shared, immutable version of a key. Cloning only counts a reference.
 #[derive(Clone, Debug)]
 pub struct Record(ThinArc<RecordHead, u8>);
-
-/// The key of the record in a [`Link`]. It keeps that record, so it must be short-lived.
-pub struct LinkedKey(Guard<Option<ThinArc<RecordHead, u8>>>);
-
-impl Deref for LinkedKey {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        self.0.as_ref().map_or(&[], |record| wire::key(&record.slice))
-    }
-}
 
 /// The fields of a put without its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +142,7 @@ impl Record {
 
     fn from_parts(version: Version, kind: RecordKind, bytes: &[u8]) -> Record {
         let Version { main, sub } = version;
-        let head = RecordHead { main, previous: ManuallyDrop::new(Link::new(None)), sub, kind };
+        let head = RecordHead { main, previous: Link::default(), sub, kind };
         Record(ThinArc::from_header_and_slice(head, bytes))
     }
 
@@ -230,74 +214,19 @@ impl Record {
         wire::parse(self.bytes()).expect("a record is canonical by construction")
     }
 
-    /// The link to the version before this one.
-    pub fn link(&self) -> &Link {
-        &self.0.header.header.previous
-    }
-
     /// The version before this one, unless a sweep has cut it off.
     pub fn previous(&self) -> Option<Record> {
-        self.link().load_full().map(Record)
-    }
-
-    /// The key of the versions in `link`; empty if there are none.
-    pub fn key_in(link: &Link) -> LinkedKey {
-        LinkedKey(link.load())
-    }
-
-    /// The newest version in `link`.
-    pub fn load(link: &Link) -> Option<Record> {
-        link.load_full().map(Record)
-    }
-
-    /// The newest version in `link`'s chain that is not newer than `revision`, deletions included.
-    pub fn load_at(link: &Link, revision: Revision) -> Option<Record> {
-        // Guards on the way and one counted reference at the end: this saves a write to the reference
-        // count of every version on the way.
-        let mut version = link.load();
-        loop {
-            let head = &version.as_ref()?.header.header;
-            if head.main <= revision {
-                return Guard::into_inner(version).map(Record);
-            }
-            let previous = head.previous.load();
-            version = previous;
-        }
+        self.0.header.header.previous.get()
     }
 
     /// Makes `previous` the version before this one, before any reader can find this one.
-    pub fn follow(&mut self, previous: Record) {
-        let mut previous = Some(previous.0);
-        self.0.with_arc_mut(|arc| {
-            let Some(shared) = Arc::get_mut(arc) else { return };
-            // Storing into a link checks whether any thread is reading it. No other thread has this one.
-            let link = &mut shared.header_mut().previous;
-            if link.load().is_none() {
-                *link = ManuallyDrop::new(Link::new(previous.take()));
-            }
-        });
-        if previous.is_some() {
-            self.link().store(previous);
-        }
-    }
-
-    /// Whether `link` holds exactly this version.
-    pub fn is_in(&self, link: &Link) -> bool {
-        link.load().as_ref().is_some_and(|held| held.header.header.version() == self.version())
+    pub fn follow(&self, previous: Record) {
+        self.0.header.header.previous.replace(Some(previous));
     }
 
     /// Removes and returns the version before this one.
     pub fn cut(&self) -> Option<Record> {
-        self.link().swap(None).map(Record)
-    }
-
-    /// A link that holds this record.
-    pub fn into_link(self) -> Link {
-        Link::new(Some(self.0))
-    }
-
-    pub fn store(link: &Link, record: Option<Record>) {
-        link.store(record.map(|record| record.0));
+        self.0.header.header.previous.replace(None)
     }
 }
 
@@ -310,17 +239,10 @@ impl AsRef<[u8]> for Record {
 impl Drop for RecordHead {
     /// Frees a long chain one by one: the derived drop would recurse once per version.
     fn drop(&mut self) {
-        // Most have no previous version, and a swap checks what each thread is reading.
-        if self.previous.load().is_none() {
-            return;
-        }
-        let mut next = self.previous.swap(None);
-        while let Some(record) = next {
-            // Only the last holder frees it; for others the reference is just dropped.
-            if ThinArc::strong_count(&record) != 1 {
-                break;
-            }
-            next = record.header.header.previous.swap(None);
+        let mut next = self.previous.take();
+        // Only the last holder frees it; for others the reference is just dropped.
+        while let Some(record) = next.filter(|record| record.reference_count() == 1) {
+            next = record.cut();
         }
     }
 }

@@ -116,8 +116,10 @@ const TRACED: u8 = 6;
 const CONDITION: u8 = 7;
 
 /// A buffer for a message of raft, which is encoded behind its kind.
-pub(crate) fn begin_raft() -> Vec<u8> {
-    vec![RAFT]
+pub(crate) fn begin_raft(message_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(1 + message_bytes);
+    bytes.push(RAFT);
+    bytes
 }
 
 impl PeerMessage {

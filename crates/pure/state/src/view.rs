@@ -1,4 +1,4 @@
-//! The state at one revision, for readers. Reading takes no lock and blocks nobody.
+//! The state at one revision, for readers. A view holds no lock and blocks nobody.
 //!
 //! Views are opened through a [`Reader`], of which every thread can have a clone. [`Reader::latest`]
 //! combines the view of the index with a view of the engine that is at least as new, so that the history
@@ -23,6 +23,7 @@ use crate::members::Members;
 use crate::mvcc::hash::HashView;
 use crate::mvcc::index::{HistoryHold, IndexReader, IndexView, KeyIndex, ViewError};
 use crate::mvcc::pages::PageCounts;
+use crate::mvcc::record::Record;
 use crate::recovery::Recoveries;
 use crate::repair::Repairs;
 use crate::terms::TermHistory;
@@ -212,6 +213,13 @@ impl Reader {
         let index = source.loaded_index()?.latest();
         let store_revision = index.revision();
         Ok(self.view(&source, index, store_revision))
+    }
+
+    /// [`IndexReader::get_latest`], if the index is loaded and has the values.
+    pub(crate) fn get_resident(&self, key: &[u8]) -> Option<(Revision, Option<Record>)> {
+        let source = self.source.load();
+        let is_whole = source.keeps_values_resident && !source.is_unloaded();
+        is_whole.then(|| source.index.get_latest(key))
     }
 
     /// The newest state, for the owner of the state, who knows that it is loaded. Others use [`Reader::view_for`].

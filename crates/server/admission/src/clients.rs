@@ -14,6 +14,7 @@
 pub(crate) mod tenant;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::{NonZeroU32, NonZeroU64};
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use config::Limits;
 use parking_lot::RwLock;
+use thread_local::ThreadLocal;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -46,10 +48,16 @@ const ADDRESS_PAUSE_MAX: Duration = SECOND;
 
 /// Clients without a connection whose debt is remembered: a few hundred bytes each.
 const REMEMBERED_MAX: usize = 10_000;
+/// Users that a thread finds without the lock of the table.
+const THREAD_USERS_MAX: usize = 64;
+
+type ByName = HashMap<Name<'static>, Arc<Client>>;
 
 #[derive(Debug)]
 pub struct Clients {
     table: RwLock<Table>,
+    /// Users of the table whom a thread has served lately.
+    recent_users: ThreadLocal<RecentUsers>,
     /// The parents of the accounts of each client.
     requests: Budget,
     streams: Budget,
@@ -63,9 +71,14 @@ pub struct Clients {
     password_threads: usize,
 }
 
+/// Each thread has its own cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct RecentUsers(RefCell<ByName>);
+
 #[derive(Debug, Default)]
 struct Table {
-    clients: HashMap<Name<'static>, Arc<Client>>,
+    clients: ByName,
     prune_at: usize,
 }
 
@@ -93,6 +106,7 @@ impl Clients {
     pub(crate) fn new(requests: Budget, streams: Budget, lists: Budget, cores: usize) -> Clients {
         Clients {
             table: RwLock::default(),
+            recent_users: ThreadLocal::new(),
             requests,
             streams,
             lists,
@@ -126,14 +140,19 @@ impl Clients {
     /// Charges a request. Returns `false` if it exceeds the rate of its user, or of all clients.
     pub fn admit_request(&self, user: Option<&str>, limits: &Limits) -> bool {
         let now = Instant::now();
+        let admits_user = |user: &Arc<Client>| {
+            self.note_active(user, now);
+            admits(&user.bucket, now, limits.user_request_rate)
+        };
+
         // A user that exceeds its own rate does not use up that of all.
-        user.is_none_or(|name| admits(&self.user(name, now).bucket, now, limits.user_request_rate))
+        user.is_none_or(|name| self.with_user(0, name, admits_user))
             && admits(&self.all, now, limits.request_rate)
     }
 
     /// Charges a part of a list, and returns the pause before the next one. A user who is alone lists at full speed.
     pub fn list_pause(&self, user: &str, bytes: u64, bytes_per_second: NonZeroU64) -> Duration {
-        self.list_pause_of(&self.find_user(0, user), bytes, bytes_per_second)
+        self.with_user(0, user, |user| self.list_pause_of(user, bytes, bytes_per_second))
     }
 
     /// The same for a user or a tenant.
@@ -152,23 +171,27 @@ impl Clients {
         user.bucket.charge(now, cost, LIST_DEBT_MAX).saturating_sub(LIST_BURST).min(LIST_PAUSE_MAX)
     }
 
-    /// Finds a user of `default`, and notes that it is active.
-    fn user(&self, name: &str, now: Instant) -> Arc<Client> {
-        let user = self.find_user(0, name);
-        self.note_active(&user, now);
-        user
-    }
+    /// Lends the user, whose reference count all threads would write.
+    fn with_user<T>(&self, keyspace: u32, name: &str, charge: impl FnOnce(&Arc<Client>) -> T) -> T {
+        let mut recent = self.recent_users.get_or_default().0.borrow_mut();
+        let borrowed = Name::User(keyspace, name.into());
+        let users: &HashMap<Name<'_>, _> = &recent;
+        if let Some(user) = users.get(&borrowed) {
+            return charge(user);
+        }
 
-    fn find_user(&self, keyspace: u32, name: &str) -> Arc<Client> {
-        self.find(&Name::User(keyspace, name.into()), || {
-            Name::User(keyspace, name.to_owned().into())
-        })
+        if recent.len() == THREAD_USERS_MAX {
+            recent.clear();
+        }
+        let owned = || Name::User(keyspace, name.to_owned().into());
+        charge(recent.entry(owned()).or_insert(self.find(&borrowed, owned)))
     }
 
     fn note_active(&self, user: &Arc<Client>, now: Instant) {
         let id = Arc::as_ptr(user).addr();
-        // The threads share this memory, so the requests of a single user only read it.
+        // The threads share this memory. A single user only reads it, and several seldom write it.
         if self.last_user.load(Ordering::Relaxed) != id
+            && self.alternations.debt(now) < USERS_ACTIVE * 9 / 10
             && self.last_user.swap(id, Ordering::Relaxed) != 0
         {
             self.alternations.charge(now, USERS_ACTIVE, USERS_ACTIVE);

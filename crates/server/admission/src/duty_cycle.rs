@@ -19,6 +19,9 @@ const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 
 /// The signal that clients need the member. Clones share it.
+///
+/// A request makes the number odd, and a look at it makes it even again. So requests only read it
+/// unless long work runs.
 #[derive(Clone, Debug, Default)]
 pub struct Busy(Arc<AtomicU64>);
 
@@ -33,19 +36,28 @@ pub struct DutyCycle {
 impl Busy {
     /// A request has arrived, at this member or through the log.
     pub fn note(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        if self.0.load(Ordering::Relaxed).is_multiple_of(2) {
+            self.0.fetch_or(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Two looks return different numbers if a request has arrived between them.
+    fn look(&self) -> u64 {
+        let even = self.0.load(Ordering::Relaxed).next_multiple_of(2);
+        self.0.fetch_max(even, Ordering::Relaxed);
+        even
     }
 
     /// Requests before this call cause no pause, so the work does not pause for its own request.
     pub fn duty_cycle(&self) -> DutyCycle {
-        DutyCycle { busy: self.clone(), seen: self.0.load(Ordering::Relaxed) }
+        DutyCycle { busy: self.clone(), seen: self.look() }
     }
 }
 
 impl DutyCycle {
     /// Zero if no request has arrived since the last call.
     pub fn pause_after(&mut self, work: Duration) -> Duration {
-        let signal = self.busy.0.load(Ordering::Relaxed);
+        let signal = self.busy.look();
         match std::mem::replace(&mut self.seen, signal) == signal {
             true => Duration::ZERO,
             false => work.saturating_mul(PAUSE_FACTOR).min(PAUSE_MAX),

@@ -100,13 +100,17 @@ pub struct Services {
     cluster: Arc<ClusterApi>,
     /// Shared, because the clone of a cancellation token takes a lock.
     leader_loss: Arc<LeaderLoss>,
+    default: ApiHandle,
 }
+
+/// The outer reference count is that of one connection or call. All threads share the inner one.
+type ApiHandle = Arc<Arc<KeyspaceApi>>;
 
 /// One call on its way to its method.
 struct Call<'a> {
     services: &'a Services,
     /// The calls of its keyspace.
-    api: Arc<KeyspaceApi>,
+    api: ApiHandle,
     caller: Caller,
     messages: MessageReader,
     /// The header `hasleader`: the call fails if this member has no leader.
@@ -123,7 +127,7 @@ const LEARNER_METHODS: [&str; 3] = [
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<GrpcBody, Status>> + Send>>;
 
 /// Decodes a request, and begins to handle it.
-type UnaryHandler = Box<dyn FnOnce(Arc<KeyspaceApi>, Caller, Bytes) -> ResponseFuture + Send>;
+type UnaryHandler = Box<dyn FnOnce(ApiHandle, Caller, Bytes) -> ResponseFuture + Send>;
 
 impl Services {
     /// The services of a member, whose streams end with `shutdown`.
@@ -132,7 +136,13 @@ impl Services {
     /// Outside of a runtime.
     pub fn new(cluster: Arc<ClusterApi>, shutdown: Shutdown) -> Services {
         let leader_loss = LeaderLoss::watch(Arc::clone(cluster.default_keyspace()), shutdown);
-        Services { cluster, leader_loss }
+        let default = Arc::new(Arc::clone(cluster.default_keyspace()));
+        Services { cluster, leader_loss, default }
+    }
+
+    /// A clone with an [`ApiHandle`] of its own.
+    pub(crate) fn for_connection(&self) -> Services {
+        Services { default: Arc::new(Arc::clone(&*self.default)), ..self.clone() }
     }
 
     pub fn cluster(&self) -> &Arc<ClusterApi> {
@@ -170,7 +180,8 @@ impl Services {
         // A malformed timeout was refused above.
         let timeout = call_options::timeout(&head.headers).ok().flatten();
         let content_type = call_options::content_type(&head.headers);
-        let api = self.cluster.route(&mut caller);
+        let tenant = self.cluster.route_to_tenant(&mut caller);
+        let api = tenant.map(|tenant| tenant.map_or_else(|| Arc::clone(&self.default), Arc::new));
         let memory = caller.memory().clone();
         let metrics = METRICS.call(head.uri.path());
         let begun = match api {
@@ -225,14 +236,14 @@ impl Services {
         let services = self.clone();
         Box::pin(async move {
             let api = services.cluster.route_when_known(&mut caller).await?;
-            services.begin(api, &head, body, caller, metrics)?.await
+            services.begin(Arc::new(api), &head, body, caller, metrics)?.await
         })
     }
 
     /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
     fn begin(
         &self,
-        api: Arc<KeyspaceApi>,
+        api: ApiHandle,
         head: &Parts,
         body: RequestBody,
         caller: Caller,
@@ -346,7 +357,7 @@ impl Call<'_> {
             let Call { api, caller, messages, .. } = self;
             Box::pin(async move {
                 api.prepare_watch(&caller).await?;
-                watch::open(api, caller, messages, end)
+                watch::open(Arc::unwrap_or_clone(api), caller, messages, end)
             }) as ResponseFuture
         })
     }
@@ -438,7 +449,7 @@ impl Call<'_> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send + 'static,
-        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
         let handler: UnaryHandler =
             Box::new(|api, caller, request| match messages::decode(request, RpcKind::Unary) {
@@ -457,7 +468,7 @@ impl Call<'_> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
         self.single(RpcKind::Unary, TypeId::of::<M>(), messages::decode, handler)
     }
@@ -467,7 +478,7 @@ impl Call<'_> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send + 'static,
-        H: FnOnce(Arc<ClusterApi>, Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(Arc<ClusterApi>, ApiHandle, Caller, M) -> F + Send + 'static,
     {
         let cluster = Arc::clone(&self.services.cluster);
         self.unary(move |api, caller, request| handler(cluster, api, caller, request))
@@ -477,7 +488,7 @@ impl Call<'_> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
         self.single(RpcKind::ServerStream, TypeId::of::<M>(), messages::decode, handler)
     }
@@ -493,7 +504,7 @@ impl Call<'_> {
     where
         M: Send,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
         let Call { api, caller, mut messages, .. } = self;
         Box::pin(async move {
@@ -519,7 +530,8 @@ impl Call<'_> {
 
     fn lease_keep_alive(self) -> ResponseFuture {
         let end = self.end_on_drain();
-        let answers = keep_alive::answers(self.api, self.caller, self.messages);
+        let answers =
+            keep_alive::answers(Arc::unwrap_or_clone(self.api), self.caller, self.messages);
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
         Box::pin(ready(Ok(body)))
     }

@@ -92,6 +92,12 @@ pub struct Routes {
     pub http: Router,
 }
 
+impl Routes {
+    fn for_connection(&self) -> Routes {
+        Routes { grpc: self.grpc.as_ref().map(Services::for_connection), http: self.http.clone() }
+    }
+}
+
 impl std::fmt::Debug for Routes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Routes").field("grpc", &self.grpc.is_some()).finish_non_exhaustive()

@@ -194,8 +194,9 @@ impl Core {
         let task = runtime.handle().spawn(async move {
             let ended = self.take_turns().await;
             self.refuse_reads();
-            // Dropping it waits for the disk, which no task may do.
-            (self, ended)
+            // Dropping it waits for the disk, which no task may do. Without the box, each errand
+            // would copy a result of its size.
+            (Box::new(self), ended)
         });
         match errands.run(runtime, task).map_err(CoreError::Thread)? {
             Ok((_core, ended)) => ended,

@@ -4,18 +4,24 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::metrics::METRICS;
 
 /// The metric lacks fewer allocations than this for each thread.
 const ALLOCATIONS_PER_REPORT: u64 = 64;
 
-/// Reported by threads, and not in the metric yet.
-static REPORTED: AtomicU64 = AtomicU64::new(0);
+/// Reported by threads, and not in the metric yet. The threads take these places in turn, because
+/// an allocator cannot allocate one for each.
+static REPORTED: [Reported; 256] = [const { Reported(AtomicU64::new(0)) }; 256];
+static THREADS: AtomicUsize = AtomicUsize::new(0);
+
+#[repr(align(128))]
+struct Reported(AtomicU64);
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+    static PLACE: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 /// An allocator that counts, and leaves the work to another.
@@ -23,7 +29,7 @@ pub struct CountingAllocator<A>(pub A);
 
 /// Brings the metric up to date.
 pub fn update_metric() {
-    METRICS.allocations.inc_by(REPORTED.swap(0, Ordering::Relaxed));
+    METRICS.allocations.inc_by(REPORTED.iter().map(|it| it.0.swap(0, Ordering::Relaxed)).sum());
 }
 
 #[inline]
@@ -31,12 +37,20 @@ fn count() {
     let count = ALLOCATIONS.get().wrapping_add(1);
     ALLOCATIONS.set(count);
     if count.is_multiple_of(ALLOCATIONS_PER_REPORT) {
-        REPORTED.fetch_add(ALLOCATIONS_PER_REPORT, Ordering::Relaxed);
+        report();
     }
 }
 
+#[cold]
+fn report() {
+    let place = PLACE.get().unwrap_or_else(|| THREADS.fetch_add(1, Ordering::Relaxed));
+    PLACE.set(Some(place));
+
+    REPORTED[place % REPORTED.len()].0.fetch_add(ALLOCATIONS_PER_REPORT, Ordering::Relaxed);
+}
+
 // SAFETY: each method passes its arguments and its result through, so the contract of the inner allocator holds. `count` neither
-// allocates nor panics: its thread-local value needs no initialization and no destructor.
+// allocates nor panics: its thread-local values need no initialization and no destructor.
 #[expect(unsafe_code, reason = "the trait of allocators is unsafe")]
 unsafe impl<A: GlobalAlloc> GlobalAlloc for CountingAllocator<A> {
     #[inline]

@@ -29,6 +29,7 @@ pub mod line;
 mod low_priority;
 pub mod metrics;
 mod output;
+mod per_thread;
 pub mod prefixes;
 pub mod recent_slow;
 mod repeats;

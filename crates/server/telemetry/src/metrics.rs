@@ -1,6 +1,6 @@
 //! The metrics of this process, with the names, labels and buckets of etcd, so that its dashboards and alert rules work.
 //!
-//! Counters and histograms are here, and cost a few atomic additions for each request. Values that can be looked up, such as the
+//! Counters and histograms are here, and those of each request are [`buffered`]. Values that can be looked up, such as the
 //! size of the data, are read for each request to `/metrics`: see `http/metrics.rs`.
 
 use std::sync::LazyLock;
@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use foldhash::HashMap;
 use prometheus::process_collector::ProcessCollector;
+use prometheus::proto::MetricFamily;
 use prometheus::{
     Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
 };
@@ -15,6 +16,7 @@ use prometheus::{
 use super::prefixes::Prefixes;
 use super::stages::StageMetrics;
 use backup_times::BackupTimes;
+use buffered::Buffered;
 pub use calls::CallMetrics;
 use data::DataMetrics;
 use maintenance::MaintenanceMetrics;
@@ -28,6 +30,7 @@ use watches::WatchMetrics;
 pub mod applied;
 pub mod backup_times;
 pub mod baseline;
+pub mod buffered;
 mod calls;
 pub mod data;
 pub mod inner_calls;
@@ -52,11 +55,11 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
 
 metrics! {
     pub struct Metrics {
-        pub registry: Registry = with(|new| new.0.clone()),
+        registry: Registry = with(|new| new.0.clone()),
         calls: HashMap<String, CallMetrics> = with(|_| HashMap::default()),
-        pub received_bytes: IntCounter = counter("etcd_network_client_grpc_received_bytes_total",
+        pub received_bytes: Buffered<IntCounter> = buffered_counter("etcd_network_client_grpc_received_bytes_total",
             "Bytes of the messages that clients have sent."),
-        pub sent_bytes: IntCounter = counter("etcd_network_client_grpc_sent_bytes_total",
+        pub sent_bytes: Buffered<IntCounter> = buffered_counter("etcd_network_client_grpc_sent_bytes_total",
             "Bytes of the messages that clients were sent."),
         pub requests: RequestMetrics = with(RequestMetrics::new),
         pub raft: RaftMetrics = with(RaftMetrics::new),
@@ -124,6 +127,12 @@ fn backups(new: &Builder) -> IntCounterVec {
 }
 
 impl Metrics {
+    /// The present values of all series.
+    pub fn gather(&self) -> Vec<MetricFamily> {
+        buffered::flush();
+        self.registry.gather()
+    }
+
     /// A limit has refused something.
     pub fn refused(&self, limit: &str) {
         self.refused.with_label_values(&[limit]).inc();
@@ -147,8 +156,9 @@ impl Metrics {
 
     /// The calls that were started: those with one answer, or those with a stream of them.
     pub fn calls_started(&self, has_one_answer: bool) -> u64 {
+        buffered::flush();
         let calls = self.calls.values().filter(|call| call.has_one_answer == has_one_answer);
-        calls.map(|call| call.started.get()).sum()
+        calls.map(|call| call.started.flushed()).sum()
     }
 
     /// Counts the start of a call. `None` if the path is not that of a gRPC method; for JSON and REST see [`inner_calls`].

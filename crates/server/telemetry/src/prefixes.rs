@@ -13,7 +13,9 @@
 use config::PREFIXES_MAX;
 use parking_lot::Mutex;
 
-/// One request in so many is looked at for the prefixes with the most requests: looking at each would cost a lock.
+use crate::per_thread::PerThread;
+
+/// One request in so many is looked at for the prefixes with the most requests: looking at each would cost a search.
 const PREFIX_SAMPLING: u64 = 64;
 
 /// Bytes of a prefix. Longer ones are not counted.
@@ -23,7 +25,12 @@ const PREFIX_BYTES_MAX: usize = 100;
 const PARTS: usize = 2;
 
 #[derive(Debug, Default)]
-pub struct Prefixes(Mutex<Vec<PrefixCount>>);
+pub struct Prefixes {
+    /// It is locked before the tables of the threads.
+    total: Mutex<Vec<PrefixCount>>,
+    /// What was counted since the total was last read.
+    recent: PerThread<Vec<PrefixCount>>,
+}
 
 /// How many requests had a key with this prefix, about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,22 +51,30 @@ impl Prefixes {
 
     fn add(&self, key: &[u8], requests: u64) {
         let Some(prefix) = prefix(key) else { return };
-        let mut counts = self.0.lock();
-        if let Some(count) = counts.iter_mut().find(|count| count.prefix == prefix) {
-            count.requests += requests;
-        } else if counts.len() < PREFIXES_MAX {
-            counts.push(PrefixCount { prefix: prefix.to_vec(), requests });
-        } else if let Some(lowest) = counts.iter_mut().min_by_key(|count| count.requests) {
-            *lowest = PrefixCount { prefix: prefix.to_vec(), requests: lowest.requests + requests };
-        }
+        add_to(&mut self.recent.own(), prefix, requests);
     }
 
     /// The `count` prefixes with the most requests, highest first.
     pub fn highest(&self, count: usize) -> Vec<PrefixCount> {
-        let mut counts = self.0.lock().clone();
+        let mut total = self.total.lock();
+        for count in self.recent.all().flat_map(|mut recent| std::mem::take(&mut *recent)) {
+            add_to(&mut total, &count.prefix, count.requests);
+        }
+
+        let mut counts = total.clone();
         counts.sort_by(|a, b| b.requests.cmp(&a.requests).then_with(|| a.prefix.cmp(&b.prefix)));
         counts.truncate(count);
         counts
+    }
+}
+
+fn add_to(counts: &mut Vec<PrefixCount>, prefix: &[u8], requests: u64) {
+    if let Some(count) = counts.iter_mut().find(|count| count.prefix == prefix) {
+        count.requests += requests;
+    } else if counts.len() < PREFIXES_MAX {
+        counts.push(PrefixCount { prefix: prefix.to_vec(), requests });
+    } else if let Some(lowest) = counts.iter_mut().min_by_key(|count| count.requests) {
+        *lowest = PrefixCount { prefix: prefix.to_vec(), requests: lowest.requests + requests };
     }
 }
 
@@ -101,7 +116,7 @@ mod tests {
         for number in 0..10 * PREFIXES_MAX {
             prefixes.add(b"often/a", 2);
             prefixes.add(format!("seldom{}/a", number % (2 * PREFIXES_MAX)).as_bytes(), 1);
-            for PrefixCount { prefix, requests } in prefixes.0.lock().iter() {
+            for PrefixCount { prefix, requests } in &prefixes.highest(usize::MAX) {
                 let before = seen.insert(prefix.clone(), *requests);
                 assert!(before.is_none_or(|before| before <= *requests), "{before:?} {requests}");
             }
@@ -109,6 +124,6 @@ mod tests {
         let highest = prefixes.highest(7);
         let often = PrefixCount { prefix: b"often/".to_vec(), requests: 20 * PREFIXES_MAX as u64 };
         assert_eq!((highest.len(), &highest[0]), (7, &often));
-        assert_eq!(prefixes.0.lock().len(), PREFIXES_MAX);
+        assert_eq!(prefixes.highest(usize::MAX).len(), PREFIXES_MAX);
     }
 }

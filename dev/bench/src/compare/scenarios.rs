@@ -170,6 +170,7 @@ const REAL_RATES: [Case; 4] = [
     Case {
         name: "Kubernetes, highest rate",
         rate: Rate::HighestFor(30_000),
+        others: &[Server::Rocks],
         targets: &[(Figure::Rate, RatioMin(3.5)), (Cpu, RatioMax(0.2)), (Memory, RatioMax(0.8))],
         ..KUBERNETES
     },

@@ -4,6 +4,8 @@ mod all;
 #[cfg(feature = "e2e")]
 mod containers;
 #[cfg(feature = "e2e")]
+mod counts;
+#[cfg(feature = "e2e")]
 mod measured_migration;
 #[cfg(feature = "e2e")]
 mod measures;

@@ -80,6 +80,7 @@ fn the_work_of_many_clients_is_measured() {
         "25 transactions of 5 operations: CPU time",
         "25 gets by a user with 100 permissions: CPU time",
         "a deletion of all keys: CPU time",
+        "the compaction afterwards: CPU time",
         "first renewals one after the other at a follower",
         "5 clients renew a lease each: CPU time per renewal",
         "time until all 5 watchers are current",

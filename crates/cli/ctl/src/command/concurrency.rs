@@ -47,13 +47,13 @@ impl Lock {
             lock.unlock().await?;
             return Ok(session.close().await?);
         };
-        let status = tokio::process::Command::new(&program)
+        let mut child = std::process::Command::new(&program);
+        child
             .args(arguments)
             .env("ETCD_LOCK_KEY", lock.key())
             .env("ETCD_LOCK_REV", lock.revision().to_string())
-            .stdin(Stdio::null())
-            .status()
-            .await;
+            .stdin(Stdio::null());
+        let status = ctl_core::program::run(&mut child).await;
         lock.unlock().await?;
         session.close().await?;
         match status {

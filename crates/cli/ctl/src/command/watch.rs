@@ -337,15 +337,15 @@ async fn run(
 ) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let kv = event.kv.clone().unwrap_or_default();
-    let status = tokio::process::Command::new(program)
+    let mut child = std::process::Command::new(program);
+    child
         .args(arguments)
         .env("ETCD_WATCH_REVISION", revision.to_string())
         .env("ETCD_WATCH_EVENT_TYPE", quoted(event.r#type().as_str_name().as_bytes()))
         .env("ETCD_WATCH_KEY", quoted(&kv.key))
         .env("ETCD_WATCH_VALUE", quoted(&kv.value))
-        .stdin(Stdio::null())
-        .status()
-        .await;
+        .stdin(Stdio::null());
+    let status = ctl_core::program::run(&mut child).await;
     let problem = match status {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => super::concurrency::exit_text(status),

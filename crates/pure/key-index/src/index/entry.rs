@@ -56,7 +56,7 @@ impl Entry<'_> {
         match self {
             Entry::Slot { live: false, .. } if visibility.live_only => None,
             Entry::Slot { slot, .. } => {
-                Record::load_at(slot.newest(), visibility.revision).filter(Record::is_put)
+                slot.newest().get_at(visibility.revision).filter(Record::is_put)
             }
             Entry::Packed { .. } => self.exists(visibility).then(|| self.newest()),
         }
@@ -75,7 +75,7 @@ impl Entry<'_> {
     /// The newest version, even if it is a deletion.
     pub(super) fn newest(self) -> Record {
         match self {
-            Entry::Slot { slot, .. } => Record::load(slot.newest()).expect("a slot has a version"),
+            Entry::Slot { slot, .. } => slot.newest().get().expect("a slot has a version"),
             Entry::Packed { block, at } => {
                 Row { key: &block.key(at), ..block.short_row(at) }.to_record()
             }
@@ -85,7 +85,9 @@ impl Entry<'_> {
     /// The newest version in `revisions`, even if it is a deletion. It decodes no other packed key.
     pub(super) fn newest_in(self, revisions: &RangeInclusive<Revision>) -> Option<Record> {
         match self {
-            Entry::Slot { slot, .. } => Record::load_at(slot.newest(), *revisions.end())
+            Entry::Slot { slot, .. } => slot
+                .newest()
+                .get_at(*revisions.end())
                 .filter(|record| revisions.contains(&record.revision())),
             Entry::Packed { block, at } => {
                 revisions.contains(&block.short_row(at).revision()).then(|| self.newest())
@@ -95,7 +97,7 @@ impl Entry<'_> {
 
     /// Whether the key is in a slot whose newest version is `record`.
     pub(super) fn ends_with(self, record: &Record) -> bool {
-        matches!(self, Entry::Slot { slot, .. } if record.is_in(slot.newest()))
+        matches!(self, Entry::Slot { slot, .. } if slot.newest().holds(record))
     }
 
     pub(super) fn may_have_lease(self) -> bool {
@@ -112,11 +114,11 @@ pub(super) struct Slot(Arc<Link>);
 
 impl Slot {
     pub(super) fn new(newest: Record) -> Slot {
-        Slot(Arc::new(newest.into_link()))
+        Slot(Arc::new(Link::new(newest)))
     }
 
     pub(super) fn key(&self) -> LinkedKey {
-        Record::key_in(&self.0)
+        self.0.key()
     }
 
     pub(super) fn newest(&self) -> &Link {

@@ -109,7 +109,7 @@ impl Leaves {
     /// Adds a newer version of the last key.
     fn add_version(&mut self, row: Row<'_>) {
         let last = self.rows.len() - 1;
-        let mut record = row.to_record();
+        let record = row.to_record();
         record.follow(match self.slots.pop_if(|(i, _)| *i == last) {
             Some((_, previous)) => previous,
             None => self.rows.get(last).to_record(),

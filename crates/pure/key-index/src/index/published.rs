@@ -22,14 +22,15 @@
 //! writer: set compacted;      fence;  is the tree counted? then keep what it can see
 //! ```
 //!
-//! At least one of them sees the other. A reader that is just loading a tree from a cell is counted
-//! before `ArcSwap::swap` returns.
+//! At least one of them sees the other. A reader that is just loading a tree is counted before the
+//! writer has replaced it, in a cell or in `current`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicI64, Ordering, fence};
 use std::sync::{Arc, Mutex, Weak};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
+use parking_lot::RwLock;
 
 use super::published_tree::PublishedTree;
 use super::retired::RetiredTrees;
@@ -54,10 +55,13 @@ const FREED_PER_PUBLISH: usize = 32;
 /// The further budget for each edit by a write. It replaces a leaf, and may add a slot whose removal replaces another one.
 const FREED_PER_EDIT: usize = 3;
 
+/// Few readers need the ring. So its cells have locks, whose writer does not visit every thread.
+type Cell = RwLock<Option<Arc<PublishedTree>>>;
+
 /// What the writer and all readers share.
 pub(super) struct Shared {
     pub(super) current: ArcSwap<PublishedTree>,
-    ring: Box<[ArcSwapOption<PublishedTree>]>,
+    ring: Box<[Cell]>,
     compacted: AtomicI64,
     /// How many readers have registered for a revision. Few do, hence a lock.
     registered: Mutex<BTreeMap<Revision, usize>>,
@@ -88,14 +92,14 @@ impl Shared {
         while low < high {
             let middle = low.midpoint(high);
             // The cells before it are empty or already hold a newer tree: continue to the right.
-            let reaches = matches!(&*self.cell(middle).load(),
+            let reaches = matches!(&*self.cell(middle).read(),
                 Some(published) if published.number == middle && published.last >= revision);
             if reaches { high = middle } else { low = middle + 1 }
         }
-        self.cell(low).load_full().filter(|published| published.covers(revision))
+        self.cell(low).read().clone().filter(|published| published.covers(revision))
     }
 
-    fn cell(&self, number: u64) -> &ArcSwapOption<PublishedTree> {
+    fn cell(&self, number: u64) -> &Cell {
         let index =
             usize::try_from(number % self.ring.len() as u64).expect("below the size of the ring");
         &self.ring[index]
@@ -185,11 +189,11 @@ impl PublishedTrees {
         });
         let shared = Shared {
             current: ArcSwap::new(Arc::clone(&published)),
-            ring: (0..ring_trees).map(|_| ArcSwapOption::empty()).collect(),
+            ring: (0..ring_trees).map(|_| Cell::default()).collect(),
             compacted: AtomicI64::new(compacted.map_or(NEVER, |revision| revision.0)),
             registered: Mutex::default(),
         };
-        shared.cell(0).store(Some(Arc::clone(&published)));
+        shared.cell(0).write().replace(Arc::clone(&published));
         PublishedTrees {
             shared: Arc::new(shared),
             ring: VecDeque::from([WeakTree::of(&published, 0)]),
@@ -243,7 +247,7 @@ impl PublishedTrees {
                 self.retire_oldest();
             }
             self.ring.push_back(WeakTree::of(&published, self.edits_total));
-            self.shared.cell(number).store(Some(Arc::clone(&published)));
+            self.shared.cell(number).write().replace(Arc::clone(&published));
             self.shared.current.store(published);
         }
         self.retired.free(FREED_PER_PUBLISH + FREED_PER_EDIT * edits);
@@ -291,13 +295,13 @@ impl PublishedTrees {
         self.ring.pop_back().expect("the current tree is always in the ring");
         self.ring.push_back(WeakTree::of(&published, self.edits_total));
         drop(self.shared.current.swap(Arc::clone(&published)));
-        let replaced = self.shared.cell(published.number).swap(Some(published));
+        let replaced = self.shared.cell(published.number).write().replace(published);
         self.retire(replaced);
     }
 
     fn retire_oldest(&mut self) {
         let oldest = self.ring.pop_front().expect("the caller has seen it");
-        let published = self.shared.cell(oldest.number).swap(None);
+        let published = self.shared.cell(oldest.number).write().take();
         self.retire(published);
     }
 

@@ -1,4 +1,4 @@
-//! The readers' side: views that never change and never wait.
+//! The readers' side: views that never change, and never wait for a turn of the writer.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;

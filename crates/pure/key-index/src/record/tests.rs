@@ -84,7 +84,7 @@ fn a_chain_of_a_million_versions_is_freed_without_recursion() {
     let mut newest = Record::put(0, b"k", fields(), b"v");
     for _ in 0..1_000_000 {
         let next = Record::put(0, b"k", fields(), b"v");
-        Record::store(next.link(), Some(newest));
+        next.follow(newest);
         newest = next;
     }
     drop(newest);

@@ -101,6 +101,20 @@ pub fn collect_range(
     Collected::new(outcome, &view, collector)
 }
 
+/// The newest value of one key, if the index has it. It opens no view, whose reference counts all
+/// threads would write. `None` for any other read.
+pub fn get_resident(reader: &Reader, query: &Range) -> Option<RangeOutcome> {
+    let has_options = query.keys_only || query.count_only || is_filtered(query);
+    if has_options || query.revision > 0 || !query.range_end.is_empty() {
+        return None;
+    }
+
+    let (revision, record) = reader.get_resident(&query.key)?;
+    let count = record.is_some().into();
+    let kvs = record.map(Record::into_bytes).into_iter().collect();
+    Some(RangeOutcome { revision, kvs, more: false, count })
+}
+
 /// The outcome of a read.
 pub struct Collected<T> {
     pub outcome: T,

@@ -130,7 +130,7 @@ impl Keyspace {
     }
 
     /// Adds the new version of a key to the index, the history, the hashes and the events.
-    fn add_version(&mut self, change: &mut Change, mut record: Record, before: Option<Record>) {
+    fn add_version(&mut self, change: &mut Change, record: Record, before: Option<Record>) {
         if let Some(usage) = &mut self.usage {
             usage.add(&record, before.as_ref());
         }
@@ -147,7 +147,7 @@ impl Keyspace {
         let superseded = if record.is_put() && !self.is_resident {
             self.index.put(record.without_value())
         } else {
-            self.index.add(&mut record)
+            self.index.add(&record)
         };
         self.hashes.add(StoredChange::of(&record), superseded);
         self.append(record.clone());

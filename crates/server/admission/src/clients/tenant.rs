@@ -45,7 +45,9 @@ impl Clients {
         self.note_active(&tenant.client, now);
         let user = user.filter(|_| limits.user_request_rate.is_some());
         user.is_none_or(|name| {
-            admits(&self.find_user(tenant.keyspace, name).bucket, now, limits.user_request_rate)
+            self.with_user(tenant.keyspace, name, |it| {
+                admits(&it.bucket, now, limits.user_request_rate)
+            })
         }) && admits(&tenant.client.bucket, now, rate)
             && admits(&self.all, now, limits.request_rate)
     }

@@ -39,7 +39,7 @@ impl ClusterApi {
         let serving = catalog.tenants().filter(|it| !it.is_restoring);
         let ids: Vec<KeyspaceId> = serving.map(|it| it.keyspace_id()).collect();
         let sample = |id: &KeyspaceId| {
-            let api = self.tenants.read().get(id).cloned();
+            let api = self.tenants.get(*id);
             Sample::new(
                 self.store.in_keyspace(*id)?,
                 api.as_ref().and_then(|api| api.tenancy.as_ref()),

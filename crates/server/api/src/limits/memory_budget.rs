@@ -21,6 +21,10 @@ pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
 /// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
 const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
+/// The overhead includes a message of this size, such as that of a get. Each further charge writes
+/// to accounts that all threads share.
+const INCLUDED_BYTES: u64 = 256;
+
 /// Each connection may use so much for health checks and keep-alives when its other requests are rejected, whatever others do: four
 /// streams, and the headers with a long token.
 const LIVENESS_BYTES_MAX: u64 = 4 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
@@ -56,6 +60,8 @@ pub struct MemoryReservation {
     requests: Reservation,
     /// With [`MemoryPriority::Liveness`]: what has not fitted into `requests`.
     liveness: Option<Reservation>,
+    /// What is left of [`INCLUDED_BYTES`].
+    included_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +140,8 @@ impl MemoryBudget {
 
     pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation> {
         self.0.admission.busy.note();
-        self.hold_with(priority, REQUEST_OVERHEAD_BYTES)
+        let overhead = self.hold_with(priority, REQUEST_OVERHEAD_BYTES)?;
+        Ok(MemoryReservation { included_bytes: INCLUDED_BYTES, ..overhead })
     }
 
     /// Takes `bytes` for a part of a request or a response.
@@ -144,7 +151,8 @@ impl MemoryBudget {
 
     pub fn hold_with(&self, priority: MemoryPriority, bytes: u64) -> Result<MemoryReservation> {
         let liveness = (priority == MemoryPriority::Liveness).then(|| self.0.liveness.empty());
-        let mut reservation = MemoryReservation { requests: self.0.requests.empty(), liveness };
+        let mut reservation =
+            MemoryReservation { requests: self.0.requests.empty(), liveness, included_bytes: 0 };
         reservation.charge(bytes)?;
         Ok(reservation)
     }
@@ -224,6 +232,11 @@ impl MemoryReservation {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if the budget is used up: the request should fail now.
     pub fn charge(&mut self, bytes: u64) -> Result<()> {
+        if (1..=self.included_bytes).contains(&bytes) {
+            self.included_bytes -= bytes;
+            return Ok(());
+        }
+
         let fits = self.requests.grow(bytes)
             || self.liveness.as_mut().is_some_and(|liveness| liveness.grow(bytes));
         fits.then_some(()).ok_or_else(no_memory)
@@ -237,7 +250,11 @@ impl MemoryReservation {
         if bytes > SMALL_RESPONSE_BYTES_MAX {
             return self.charge(bytes).map_err(|_| EtcdError::Timeout);
         }
-        self.requests.force(bytes);
+
+        // The task of the request has ended, so its part of the overhead covers a small response.
+        if bytes > REQUEST_OVERHEAD_BYTES / 2 {
+            self.requests.force(bytes);
+        }
         Ok(())
     }
 

@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use admission::TenantAccount;
+use arc_swap::ArcSwap;
 use config::Url;
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use state::catalog::{Owner, Route, Settings};
 use state::command::Principal;
 use state::members::Members;
@@ -31,7 +32,28 @@ use crate::limits::memory_budget::MemoryBudget;
 use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Result};
 
 /// The tenants that have had a request.
-pub(crate) type TenantApis = RwLock<HashMap<KeyspaceId, Arc<KeyspaceApi>>>;
+#[derive(Default)]
+pub(crate) struct TenantApis {
+    known: ArcSwap<ApisById>,
+    changing: Mutex<()>,
+}
+
+type ApisById = HashMap<KeyspaceId, Arc<KeyspaceApi>>;
+
+impl TenantApis {
+    pub(crate) fn get(&self, id: KeyspaceId) -> Option<Arc<KeyspaceApi>> {
+        self.known.load().get(&id).cloned()
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut ApisById) -> T) -> T {
+        let _only_writer = self.changing.lock();
+        let mut apis = ApisById::clone(&self.known.load());
+
+        let result = change(&mut apis);
+        self.known.store(Arc::new(apis));
+        result
+    }
+}
 
 /// What only the [`KeyspaceApi`] of a tenant has.
 pub(crate) struct Tenancy {
@@ -46,23 +68,31 @@ impl ClusterApi {
     /// # Errors
     /// See the module, or the tenant has too many connections. [`ClusterApi::route_when_known`] confirms an error.
     pub fn route(&self, caller: &mut Caller) -> Result<Arc<KeyspaceApi>> {
+        Ok(self.route_to_tenant(caller)?.unwrap_or_else(|| Arc::clone(&self.default)))
+    }
+
+    /// The same, but `None` for `default`.
+    ///
+    /// # Errors
+    /// As for [`ClusterApi::route`].
+    pub fn route_to_tenant(&self, caller: &mut Caller) -> Result<Option<Arc<KeyspaceApi>>> {
         let id = self.default.keyspace_of(caller)?;
         // A request that fails early is counted without the API, which its connection must know by then.
         caller.connection.accounts(&self.default.shared.accounts);
         if id.is_default() {
-            return Ok(Arc::clone(&self.default));
+            return Ok(None);
         }
-        let known = self.tenants.read().get(&id).cloned();
-        let api = known.or_else(|| self.open_tenant(id)).ok_or(EtcdError::KeyspaceNotFound)?;
+        let open = || self.tenants.change(|tenants| self.open_tenant(id, tenants));
+        let api = self.tenants.get(id).or_else(open).ok_or(EtcdError::KeyspaceNotFound)?;
         if let Some(Tenancy { name, account, memory }) = &api.tenancy {
             caller.notes.set_tenant(id, name);
             api.charge_connection(caller, account)?;
             caller.tenant_memory = Some(memory.clone());
         }
-        Ok(api)
+        Ok(Some(api))
     }
 
-    /// The same, but knows a keyspace that another member has created a moment ago.
+    /// [`ClusterApi::route`], which also knows a keyspace that another member has created a moment ago.
     ///
     /// # Errors
     /// See the module, or there is no leader to ask.
@@ -76,9 +106,9 @@ impl ClusterApi {
         self.route(caller)
     }
 
-    fn open_tenant(&self, id: KeyspaceId) -> Option<Arc<KeyspaceApi>> {
-        // The lock comes first: a tenant that is deleted after the look-up must be found by `forget_deleted_tenants`.
-        let mut tenants = self.tenants.write();
+    /// The caller holds the lock of `tenants`: a tenant that is deleted after the look-up must be
+    /// found by `forget_deleted_tenants`.
+    fn open_tenant(&self, id: KeyspaceId, tenants: &mut ApisById) -> Option<Arc<KeyspaceApi>> {
         let store = self.store.in_keyspace(id)?;
         let name =
             store.inspect(|published| Some(published.definition.as_ref()?.name.as_str().into()))?;
@@ -105,7 +135,7 @@ impl ClusterApi {
                 catalog.get(*id).is_none() && api.store.inspect(|published| published.is_deleted)
             };
             // They are dropped after the lock.
-            let deleted: Vec<_> = self.tenants.write().extract_if(is_deleted).collect();
+            let deleted: Vec<_> = self.tenants.change(|it| it.extract_if(is_deleted).collect());
             task::spawn_blocking(move || drop(deleted));
             if changes.changed().await.is_err() {
                 return;

@@ -64,9 +64,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
 }
 
 fn metrics() -> Metrics {
-    Metrics::parse(
-        &TextEncoder::new().encode_to_string(&METRICS.registry.gather()).unwrap_or_default(),
-    )
+    Metrics::parse(&TextEncoder::new().encode_to_string(&METRICS.gather()).unwrap_or_default())
 }
 
 fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> Markup {

@@ -1,5 +1,7 @@
 //! `v3lockpb.Lock` and `v3electionpb.Election`. Their errors have no codes of their own, as in etcd.
 
+use std::sync::Arc;
+
 use api::{EtcdError, Reply};
 use futures_util::stream::try_unfold;
 use metastore_proto::server::v3electionpb as server_pb;
@@ -19,7 +21,7 @@ impl Call<'_> {
         Some(match method {
             "Lock" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome: key } =
-                    wait(api.lock(caller, request), closed).await?;
+                    wait(Arc::unwrap_or_clone(api).lock(caller, request), closed).await?;
                 message(lock_pb::LockResponse { header: header(of), key })
             }),
             "Unlock" => self.unary(async |api, caller, request| {
@@ -34,7 +36,7 @@ impl Call<'_> {
         Some(match method {
             "Campaign" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome } =
-                    wait(api.campaign(caller, request), closed).await?;
+                    wait(Arc::unwrap_or_clone(api).campaign(caller, request), closed).await?;
                 message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
             }),
             "Proclaim" => self.unary(async |api, caller, request| {
@@ -49,7 +51,8 @@ impl Call<'_> {
             "Observe" => {
                 let end = self.end_on_drain();
                 self.server_stream(async move |api, caller, request| {
-                    let observer = api.observe(caller, request).await.map_err(status)?;
+                    let observer =
+                        Arc::unwrap_or_clone(api).observe(caller, request).await.map_err(status)?;
                     let leaders = try_unfold(observer, async |mut observer| {
                         let next = observer.next().await.map_err(status)?;
                         Ok::<_, Status>(Some((frame(&leader(next)), observer)))

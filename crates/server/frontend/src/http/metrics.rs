@@ -94,7 +94,7 @@ pub(super) fn while_waiting(gauges: Vec<Gauge>) -> Response {
 
 /// The gauges of a member, and all metrics of the process.
 fn with_counters(gauges: Vec<Gauge>) -> String {
-    let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
+    let counters = TextEncoder::new().encode_to_string(&METRICS.gather());
     let mut text = counters.unwrap_or_default();
     for gauge in gauges.into_iter().chain(process::gauges()) {
         write(&gauge, "gauge", &mut text);

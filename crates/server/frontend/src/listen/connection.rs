@@ -227,12 +227,12 @@ impl Server {
         let is_http2 = socket.is_http2();
         let is_plain = matches!(socket.socket, Either::Left(_));
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
-        let socket = ClientSocket::new(socket, memory.clone(), &self.limits);
+        let socket = CoalescingWriter::new(ClientSocket::new(socket, memory.clone(), &self.limits));
         let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
         let connection = Arc::new(connection.with_slot(slot));
         *connection.deadline.lock() = deadlines.close;
         charge_to_tenant(routes, &connection);
-        let routes = Arc::new(routes.clone());
+        let routes = Arc::new(routes.for_connection());
         let next_protocol = NextProtocol::default();
         let respond = |mut request: Request<Incoming>| {
             if !is_http2 {
@@ -247,7 +247,6 @@ impl Server {
             handle(Arc::clone(&routes), Arc::clone(&connection), request, self.limits.header_bytes)
         };
 
-        let socket = CoalescingWriter::new(socket);
         let served = async {
             let ended = match is_http2 {
                 true => self.protocols.serve_http2(socket.clone(), respond, &drain).await,
@@ -270,6 +269,7 @@ impl Server {
 
         let closed = async {
             tokio::select! {
+                biased;
                 () = until_passed(&connection.deadline) => {}
                 () = self.until_grace_ends(&drain.shutdown) => {}
                 () = slot.until_rejected() => {
@@ -286,8 +286,9 @@ impl Server {
 
         let served = pin!(served);
         tokio::select! {
-            () = socket.run(served) => {}
+            biased;
             () = closed => {}
+            () = socket.run(served) => {}
         }
     }
 

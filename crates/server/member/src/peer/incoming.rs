@@ -11,7 +11,6 @@
 //! one of a member whose removal is recorded with 410: it then knows that it may stop. A stream of a process that is not
 //! [at its peer URL](super::callers) is refused with 421.
 
-use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -169,33 +168,35 @@ async fn stream(
             "established TCP streaming connection with remote peer"
         );
     }
-    let mut closed = pin!(peers.0.closed.cancelled());
-    let mut expelled = pin!(until_expelled(&peers, &headers));
-    loop {
-        let frame = tokio::select! {
-            biased;
-            refusal = &mut expelled => return Err(refusal),
-            () = &mut closed => return Ok(StatusCode::OK),
-            frame = body.frame() => frame,
-        };
-        let Some(Ok(frame)) = frame else { return Ok(StatusCode::OK) };
-        let Some(bytes) = frame.data_ref() else { continue };
-        received.inc_by(bytes.len() as u64);
-        reader.push(bytes);
-        let too_large = |error| (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"));
-        while let Some(encoded) =
-            reader.next().inspect_err(|_| failures.inc()).map_err(too_large)?
-        {
-            if !deliver(&peers, from, &encoded) {
+
+    let receive = async {
+        while let Some(Ok(frame)) = body.frame().await {
+            let Some(bytes) = frame.data_ref() else { continue };
+            received.inc_by(bytes.len() as u64);
+            reader.push(bytes);
+            let too_large = |error| (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"));
+            while let Some(encoded) =
+                reader.next().inspect_err(|_| failures.inc()).map_err(too_large)?
+            {
+                if !deliver(&peers, from, &encoded) {
+                    failures.inc();
+                }
+            }
+            pending.release(pending.amount());
+            if !pending.grow(reader.pending_bytes() as u64) {
                 failures.inc();
+                let text = "too many bytes of messages have arrived in part\n";
+                return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
             }
         }
-        pending.release(pending.amount());
-        if !pending.grow(reader.pending_bytes() as u64) {
-            failures.inc();
-            let text = "too many bytes of messages have arrived in part\n";
-            return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
-        }
+        Ok(StatusCode::OK)
+    };
+
+    tokio::select! {
+        biased;
+        refusal = until_expelled(&peers, &headers) => Err(refusal),
+        () = peers.0.closed.cancelled() => Ok(StatusCode::OK),
+        ended = receive => ended,
     }
 }
 

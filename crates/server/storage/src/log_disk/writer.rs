@@ -44,10 +44,11 @@ impl Writer {
     ) -> Result<Option<BatchTimes>, LogError> {
         let first = batch.first().expect("a batch has a write");
         let (segment, number) = (first.segment, first.number);
-        let name = segment_name(segment);
         let failed = |action| {
-            let error = FileError::new(action, &shared.path.join(&name));
-            move |source| LogError::Write { number, source: error(source) }
+            move |source| {
+                let error = FileError::new(action, &shared.path.join(segment_name(segment)));
+                LogError::Write { number, source: error(source) }
+            }
         };
         if shared.is_new(segment) {
             let ends =
@@ -59,7 +60,7 @@ impl Writer {
             }
             shared.options.changes.report();
         }
-        let file = self.file(shared, segment, &name).map_err(failed("open"))?;
+        let file = self.file(shared, segment).map_err(failed("open"))?;
         let begin = Instant::now();
         for write in batch {
             write_all_at(file, &write.bytes, write.offset).map_err(failed("write"))?;
@@ -74,14 +75,9 @@ impl Writer {
         Ok(Some(BatchTimes { write, sync: begin.elapsed() }))
     }
 
-    fn file(
-        &mut self,
-        shared: &Shared,
-        id: SegmentId,
-        name: &str,
-    ) -> io::Result<&mut dyn SegmentFile> {
+    fn file(&mut self, shared: &Shared, id: SegmentId) -> io::Result<&mut dyn SegmentFile> {
         if self.open.as_ref().is_none_or(|open| open.id != id) {
-            self.open = Some(OpenSegment { id, file: shared.files.open(name)? });
+            self.open = Some(OpenSegment { id, file: shared.files.open(&segment_name(id))? });
         }
         let open = self.open.as_mut().expect("it was opened above");
         Ok(open.file.as_mut())

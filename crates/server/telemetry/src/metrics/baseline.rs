@@ -22,7 +22,7 @@ struct Baseline(Mutex<[String; SAMPLE_COUNT]>);
 pub async fn record() {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let metrics = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
+        let metrics = TextEncoder::new().encode_to_string(&METRICS.gather());
         BASELINE.with(|it| it.add(&metrics.unwrap_or_default()));
     }
 }

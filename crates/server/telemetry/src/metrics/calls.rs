@@ -7,18 +7,19 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 use super::METRICS;
+use super::buffered::Buffered;
 use super::requests::{RequestMetrics, TimesByResult};
 use super::table::Builder;
 
 /// Metrics of one gRPC method.
 #[derive(Debug)]
 pub struct CallMetrics {
-    pub(super) started: IntCounter,
+    pub(super) started: Buffered<IntCounter>,
     /// By code.
-    handled: Vec<IntCounter>,
-    seconds: Histogram,
-    messages_received: IntCounter,
-    messages_sent: IntCounter,
+    handled: Vec<Buffered<IntCounter>>,
+    seconds: Buffered<Histogram>,
+    messages_received: Buffered<IntCounter>,
+    messages_sent: Buffered<IntCounter>,
     /// `None` for methods that etcd does not time by their type.
     request_times: Option<TimesByResult>,
     /// `None` for methods whose failures etcd does not count.
@@ -118,11 +119,11 @@ pub(super) fn of_all_methods(
             let of_code =
                 |code: &&str| handled.with_label_values(&[labels[0], labels[1], labels[2], code]);
             let metrics = CallMetrics {
-                started: started.with_label_values(&labels),
-                handled: CODES.iter().map(of_code).collect(),
-                seconds: seconds.with_label_values(&labels),
-                messages_received: received.with_label_values(&labels),
-                messages_sent: sent.with_label_values(&labels),
+                started: started.with_label_values(&labels).into(),
+                handled: CODES.iter().map(of_code).map(Buffered::from).collect(),
+                seconds: seconds.with_label_values(&labels).into(),
+                messages_received: received.with_label_values(&labels).into(),
+                messages_sent: sent.with_label_values(&labels).into(),
                 request_times: request_type(&path).map(|name| requests.times_of(name)),
                 stream_failures: stream_name(&path).map(|name| StreamFailures {
                     receive: failures.with_label_values(&["receive", name]),

@@ -8,13 +8,14 @@ use std::sync::Weak;
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec};
 
+use super::buffered::Buffered;
 use super::table::{Buckets, Builder, DISK_SECONDS, metrics};
 
 metrics! {
     pub struct DataMetrics {
         pub leases_granted: IntCounter = counter("etcd_debugging_lease_granted_total",
             "Leases that were granted."),
-        pub leases_renewed: IntCounter = counter("etcd_debugging_lease_renewed_total",
+        pub leases_renewed: Buffered<IntCounter> = buffered_counter("etcd_debugging_lease_renewed_total",
             "Renewals of leases that this member has answered."),
         pub lease_ttls: Histogram = histogram("etcd_debugging_lease_ttl_total", Buckets { first: 1.0, count: 24 },
             "Lifetimes in seconds of the leases that were granted."),

@@ -5,16 +5,17 @@ use std::time::{Duration, Instant};
 
 use prometheus::{Histogram, HistogramVec, IntCounter};
 
+use super::buffered::Buffered;
 use super::table::{Buckets, Builder, DISK_SECONDS};
 
 /// From 100 µs to a minute: etcd's buckets for work in memory.
 pub(super) const WORK_SECONDS: Buckets = Buckets { first: 0.0001, count: 20 };
 
 pub struct RequestMetrics {
-    pub puts: IntCounter,
-    pub deletes: IntCounter,
-    pub ranges: IntCounter,
-    pub txns: IntCounter,
+    pub puts: Buffered<IntCounter>,
+    pub deletes: Buffered<IntCounter>,
+    pub ranges: Buffered<IntCounter>,
+    pub txns: Buffered<IntCounter>,
     /// Reading the data, without the wait for the leader.
     pub read_times: TimesByResult,
     pub txn_times: TimesByResult,
@@ -24,8 +25,9 @@ pub struct RequestMetrics {
 
 impl RequestMetrics {
     pub(super) fn new(new: &Builder) -> RequestMetrics {
-        let answered =
-            |name, what| new.counter(name, &format!("{what} that this member has answered."));
+        let answered = |name, what| {
+            new.buffered_counter(name, &format!("{what} that this member has answered."))
+        };
         let (name, help) =
             ("etcd_server_request_duration_seconds", "Time until a request is answered.");
         let by_type = new.histograms(name, &["type", "success"], DISK_SECONDS, help);
@@ -56,8 +58,8 @@ pub struct TimesByResult {
     histograms: HistogramVec,
     /// The label before `success`, if there is one.
     label: Option<String>,
-    failed: OnceLock<Histogram>,
-    succeeded: OnceLock<Histogram>,
+    failed: OnceLock<Buffered<Histogram>>,
+    succeeded: OnceLock<Buffered<Histogram>>,
 }
 
 impl TimesByResult {
@@ -75,7 +77,7 @@ impl TimesByResult {
             if is_success { (&self.succeeded, "true") } else { (&self.failed, "false") };
         let series = series.get_or_init(|| {
             let labels: Vec<&str> = self.label.as_deref().into_iter().chain([success]).collect();
-            self.histograms.with_label_values(&labels)
+            self.histograms.with_label_values(&labels).into()
         });
         series.observe(time.as_secs_f64());
     }
@@ -115,6 +117,7 @@ fn an_operation_is_timed_once_by_its_result() {
     requests.txn_times.start().succeeded();
     requests.txn_times.start().succeeded();
     drop(requests.txn_times.start());
+    super::buffered::flush();
     let count = |success| requests.by_type.with_label_values(&["Txn", success]).get_sample_count();
     assert_eq!((count("true"), count("false")), (2, 1));
 }

@@ -6,6 +6,8 @@ use prometheus::{
     Registry, exponential_buckets,
 };
 
+use super::buffered::Buffered;
+
 /// A struct and its function `new`. After the `=` of each field stands a method of [`Builder`] with its arguments.
 macro_rules! metrics {
     ($(#[$doc:meta])* pub struct $name:ident {
@@ -41,6 +43,10 @@ pub(super) const DISK_SECONDS: Buckets = Buckets { first: 0.001, count: 14 };
 impl Builder {
     pub(super) fn counter(&self, name: &str, help: &str) -> IntCounter {
         self.add(IntCounter::new(name, help))
+    }
+
+    pub(super) fn buffered_counter(&self, name: &str, help: &str) -> Buffered<IntCounter> {
+        self.counter(name, help).into()
     }
 
     pub(super) fn counters(&self, name: &str, labels: &[&str], help: &str) -> IntCounterVec {

@@ -2,11 +2,12 @@
 
 use prometheus::{Histogram, IntCounter, IntGauge};
 
+use super::buffered::Buffered;
 use super::table::{Builder, DISK_SECONDS, metrics};
 
 metrics! {
     pub struct WatchMetrics {
-        pub events: IntCounter = counter("etcd_debugging_mvcc_events_total",
+        pub events: Buffered<IntCounter> = buffered_counter("etcd_debugging_mvcc_events_total",
             "Events that were sent to watchers."),
         pub pending_events: IntGauge = gauge("etcd_debugging_mvcc_pending_events_total",
             "Events that a watch stream still has to send, each counted once."),

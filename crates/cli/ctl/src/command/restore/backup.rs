@@ -4,8 +4,9 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
 use std::time::SystemTime;
 
 use clap::Args;
@@ -18,7 +19,7 @@ use key_tools::store::{Listed, Selection, Store as _};
 use metastore_proto::etcdserverpb as pb;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::net::unix::pipe;
 
 const SERVER: &str = "metastore";
 
@@ -72,7 +73,7 @@ pub(super) enum Origin {
 
 struct Reader {
     child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
+    lines: Lines<BufReader<pipe::Receiver>>,
 }
 
 impl Backup {
@@ -159,23 +160,34 @@ fn server(context: &Context) -> PathBuf {
 
 impl Reader {
     fn start(mut command: Command) -> Result<Reader, Failure> {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn();
+        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
         let mut child = child.map_err(|error| {
             Failure::io(&format!("run {SERVER}"), &error)
                 .advise("`--from` needs the server's program, alongside this one or in PATH.")
         })?;
-        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        Ok(Reader { child, lines })
+
+        let output =
+            pipe::Receiver::from_owned_fd(child.stdout.take().expect("it is piped").into());
+        let output = output.map_err(|error| Failure::io("read the backup", &error))?;
+        Ok(Reader { child, lines: BufReader::new(output).lines() })
     }
 
     /// A list that ends early would delete the other keys, so the end counts only if the program succeeds.
     async fn line(&mut self) -> Result<Option<String>, Failure> {
         let failed = |error| Failure::io("read the backup", &error);
         let line = self.lines.next_line().await.map_err(failed)?;
-        if line.is_none() && !self.child.wait().await.map_err(failed)?.success() {
+        // Its output ends when it exits, so the wait is short.
+        if line.is_none() && !self.child.wait().map_err(failed)?.success() {
             return Err(Failure::new(Exit::Io, "the backup cannot be read; nothing was changed"));
         }
         Ok(line)
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        // It has usually ended.
+        let _ = self.child.kill();
     }
 }
 

@@ -73,7 +73,7 @@ impl PackedLeaf {
         set_bit(&mut self.live, i, record.is_put());
         let at = self.slots_below(i);
         if has_bit(self.slotted, i) {
-            Record::store(self.slots[at].newest(), Some(record));
+            self.slots[at].newest().replace(Some(record));
         } else {
             self.slots.insert(at, Slot::new(record));
             set_bit(&mut self.slotted, i, true);
@@ -126,7 +126,7 @@ impl PackedLeaf {
         self.slots.retain(|slot| {
             let i = unseen.trailing_zeros() as usize;
             set_bit(&mut unseen, i, false);
-            let Some(record) = Record::load(slot.newest()).filter(fits_row) else { return true };
+            let Some(record) = slot.newest().get().filter(fits_row) else { return true };
             positions.push(i);
             newest.push_change(&Summary::of(&record));
             false
@@ -160,5 +160,5 @@ impl PackedLeaf {
 
 /// Whether a row says everything about the key whose newest version this is.
 fn fits_row(record: &Record) -> bool {
-    record.kind() == RecordKind::Stored && record.link().load().is_none()
+    record.kind() == RecordKind::Stored && record.previous().is_none()
 }

@@ -37,7 +37,7 @@ impl PlainLeaf {
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        heads::search(&self.heads, self.skip(), key, |i| self.slots[i].key())
+        heads::search(&self.heads, self.skip(), key, |i| self.slots[i].newest().locked_key())
     }
 
     pub(super) fn entry(&self, i: usize) -> Entry<'_> {
@@ -52,7 +52,7 @@ impl PlainLeaf {
         let live = record.is_put();
         match self.find(record.key()) {
             Ok(i) => {
-                Record::store(self.slots[i].newest(), Some(record));
+                self.slots[i].newest().replace(Some(record));
                 set_bit(&mut self.live, i, live);
             }
             Err(i) if self.len() < SLOTS_MAX => self.insert_at(i, Slot::new(record), live),

@@ -21,12 +21,15 @@ pub(crate) type WireError = protobuf::ProtobufError;
 
 /// Encodes a message as [`PeerMessage`](crate::peer::PeerMessage) does, without copying it once more.
 pub(crate) fn encode(evidence: &Evidence, message: &Message) -> Bytes {
-    let mut bytes = peer::begin_raft();
-    bytes.reserve(
-        EVIDENCE_BYTES + usize::try_from(message.compute_size()).expect("the length of a message"),
-    );
+    let message_bytes = usize::try_from(message.compute_size()).expect("the length of a message");
+    // The library doubles a buffer that it has filled to the last byte.
+    let mut bytes = peer::begin_raft(EVIDENCE_BYTES + message_bytes + 1);
     evidence.encode(&mut bytes);
-    message.write_to_vec(&mut bytes).expect("all fields are optional and lengths fit");
+
+    let mut stream = protobuf::CodedOutputStream::vec(&mut bytes);
+    let written = message.write_to_with_cached_sizes(&mut stream).and_then(|()| stream.flush());
+    written.expect("all fields are optional and lengths fit");
+    drop(stream);
     Bytes::from(bytes)
 }
 

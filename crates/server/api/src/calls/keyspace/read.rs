@@ -21,7 +21,7 @@ use state::command::{Range, Txn};
 use state::engine::EngineError;
 use state::mvcc::collector::{Collector, KV_BYTES};
 use state::mvcc::range::{
-    Collected, ReadError, collect_range, in_key_order, is_filtered, needs_whole_range,
+    Collected, ReadError, collect_range, get_resident, in_key_order, is_filtered, needs_whole_range,
 };
 use state::outcome::{RangeOutcome, TxnOutcome};
 use state::txn::collect_read_only;
@@ -76,6 +76,8 @@ impl KeyspaceApi {
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
         let (outcome, unread) = if is_list && !query.count_only {
             self.read_list(caller, request).await?
+        } else if let Some(outcome) = get_resident(reader, query) {
+            with_unread((Collected { outcome, view: None }, None))
         } else if let Some(found) =
             self.read_at_once(|budget, into| collect_range(&reader.within(budget), query, into))
         {
