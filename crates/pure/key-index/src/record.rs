@@ -216,7 +216,11 @@ impl Record {
 
     /// The version before this one, unless a sweep has cut it off.
     pub fn previous(&self) -> Option<Record> {
-        self.0.header.header.previous.get()
+        self.link().get()
+    }
+
+    fn link(&self) -> &Link {
+        &self.0.header.header.previous
     }
 
     /// Makes `previous` the version before this one, before any reader can find this one.

@@ -181,7 +181,8 @@ impl Clients {
         }
 
         if recent.len() == THREAD_USERS_MAX {
-            recent.clear();
+            // The order of a hash table is random.
+            recent.extract_if(|_, _| true).next();
         }
         let owned = || Name::User(keyspace, name.to_owned().into());
         charge(recent.entry(owned()).or_insert(self.find(&borrowed, owned)))
@@ -189,10 +190,10 @@ impl Clients {
 
     fn note_active(&self, user: &Arc<Client>, now: Instant) {
         let id = Arc::as_ptr(user).addr();
-        // The threads share this memory. A single user only reads it, and several seldom write it.
+        // The threads share this memory, so the requests of a single user only read it.
         if self.last_user.load(Ordering::Relaxed) != id
-            && self.alternations.debt(now) < USERS_ACTIVE * 9 / 10
             && self.last_user.swap(id, Ordering::Relaxed) != 0
+            && self.alternations.debt(now) < USERS_ACTIVE * 9 / 10
         {
             self.alternations.charge(now, USERS_ACTIVE, USERS_ACTIVE);
         }

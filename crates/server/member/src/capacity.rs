@@ -20,7 +20,7 @@ use state::engine::{self, EngineBatch, EngineError, EngineSize, EngineView};
 use storage::volume::Volume;
 
 /// What the memory engine needs for a version besides its bytes: its record, its places in two trees, and its checksums.
-const RESIDENT_VERSION_BYTES: u64 = 144;
+const RESIDENT_VERSION_BYTES: u64 = 160;
 
 /// What the index of the RocksDB engine needs for a version.
 #[cfg(feature = "rocksdb")]

@@ -1,6 +1,6 @@
 //! A place for a record, which readers follow while the one writer changes it.
 //!
-//! Each link has a lock of its own, which is held to compare one key or to count one reference. A
+//! Each link has a lock of its own, which is held to compare one key or to find one version. A
 //! pointer without a lock would make the writer ask every thread before it frees a record, and a
 //! later, common freeing would make reference counts differ from run to run.
 
@@ -10,6 +10,9 @@ use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
 use super::Record;
 use crate::types::Revision;
+
+/// A reader locks so many links of a chain together, from new to old. The writer locks only one.
+const LOCKED_LINKS_MAX: u32 = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Link(RwLock<Option<Record>>);
@@ -31,9 +34,20 @@ impl Link {
     pub(crate) fn get_at(&self, revision: Revision) -> Option<Record> {
         let mut record = self.get()?;
         while record.revision() > revision {
-            record = record.previous()?;
+            record = record.link().follow(revision, LOCKED_LINKS_MAX)?;
         }
         Some(record)
+    }
+
+    /// Goes up to so many links towards `revision`. Their locks keep the records on the way, so
+    /// only the last one is counted.
+    fn follow(&self, revision: Revision, links_max: u32) -> Option<Record> {
+        match self.0.read().as_ref()? {
+            newer if newer.revision() > revision && links_max > 1 => {
+                newer.link().follow(revision, links_max - 1)
+            }
+            record => Some(record.clone()),
+        }
     }
 
     /// The caller drops the old record, after the lock is free.

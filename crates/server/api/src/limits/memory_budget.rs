@@ -25,6 +25,9 @@ const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 /// to accounts that all threads share.
 const INCLUDED_BYTES: u64 = 256;
 
+/// A request whose response is ready takes less than 2.5 KiB. The rest of its overhead covers this.
+const INCLUDED_RESPONSE_BYTES: u64 = 1536;
+
 /// Each connection may use so much for health checks and keep-alives when its other requests are rejected, whatever others do: four
 /// streams, and the headers with a long token.
 const LIVENESS_BYTES_MAX: u64 = 4 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
@@ -251,8 +254,7 @@ impl MemoryReservation {
             return self.charge(bytes).map_err(|_| EtcdError::Timeout);
         }
 
-        // The task of the request has ended, so its part of the overhead covers a small response.
-        if bytes > REQUEST_OVERHEAD_BYTES / 2 {
+        if bytes > INCLUDED_RESPONSE_BYTES {
             self.requests.force(bytes);
         }
         Ok(())
@@ -291,6 +293,18 @@ mod tests {
         drop(first);
         drop((second, memory.take().expect("room again")));
         assert_eq!(memory.admission().requests.taken(), 0);
+    }
+
+    #[test]
+    fn messages_that_the_overhead_does_not_include_are_charged_whole() {
+        let memory = budget(1 << 20);
+        for (request_bytes, response_bytes, charged) in [(256, 1536, 0), (257, 1537, 1794)] {
+            let mut request = memory.take().expect("room");
+            request.charge(request_bytes).expect("room");
+            request.charge_answer(response_bytes).expect("room");
+
+            assert_eq!(memory.admission().requests.taken(), REQUEST_OVERHEAD_BYTES + charged);
+        }
     }
 
     #[test]
