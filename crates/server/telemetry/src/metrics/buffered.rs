@@ -1,5 +1,5 @@
 //! Counters and histograms that every request changes. Each thread adds to a copy of its own, and
-//! [`flush`] moves all copies into the series before anybody reads those. So they stay exact.
+//! `flush` moves all copies into the series before anybody reads those. So they stay exact.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
