@@ -23,6 +23,7 @@ use workload::{Connection as _, Values};
 use crate::client::{Connection, Responses, method};
 use crate::cluster::{Cluster, connect};
 use crate::comparison::{Comparison, Limit, Measured};
+use crate::latency::median;
 use crate::prefixes::{VALUE_BYTES, key, put};
 use crate::process::number_after;
 use crate::report::{Report, Table};
@@ -35,12 +36,15 @@ const PAUSE: Duration = Duration::from_millis(10);
 const WITHOUT_PRCTL: &str =
     "strace -D -f --seccomp-bpf -o /dev/null -e trace=prctl -e inject=prctl:error=EINVAL";
 
+/// A rare job of the member can take as many instructions as 50 writes, so medians count.
+const ROUNDS: usize = 5;
+
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Options {
     #[command(flatten)]
     servers: Servers,
-    /// The number of writes that are counted, and of those before
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
+    /// The number of writes in each round, and before the first
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     writes: u32,
     /// Keeps the profiles in this directory, for `callgrind_annotate`
     #[arg(long)]
@@ -101,22 +105,31 @@ async fn measure(subject: &Subject, options: &Options) -> Result<Vec<f64>> {
     control(&processes, "instrumentation on")?;
     writer.write(options.writes).await?;
 
-    let begun = control(&processes, "zero")?;
-    writer.write(options.writes).await?;
-    let written = control(&processes, "dump")?;
-    sleep(written - begun).await;
-    let idle = control(&processes, "dump")? - written;
+    // Each profile ends at one of these moments: first those with writes, then the idle ones.
+    let mut ends = vec![control(&processes, "zero")?];
+    for _ in 0..ROUNDS {
+        writer.write(options.writes).await?;
+        ends.push(control(&processes, "dump")?);
+    }
+    for _ in 0..ROUNDS {
+        sleep(ends[1] - ends[0]).await;
+        ends.push(control(&processes, "dump")?);
+    }
     ensure!(cluster.healthy().await?.member == leader, "the leader has changed");
 
     let mut counts = Vec::new();
     for (process, role) in processes.into_iter().zip(["leader", "follower"]) {
-        let [busy_profile, idle_profile] =
-            [1, 2].map(|dump| profiles.join(format!("{process}.{dump}")));
-        let of_timers = total(&idle_profile)? * (written - begun).div_duration_f64(idle);
-        counts.push((total(&busy_profile)? - of_timers) / f64::from(options.writes));
+        let profile = |dump: usize| profiles.join(format!("{process}.{dump}"));
+        let read = |dump| Ok((total(&profile(dump))?, (ends[dump] - ends[dump - 1]).as_secs_f64()));
+        let rounds: Vec<_> = (1..ends.len()).map(read).collect::<Result<_>>()?;
+        let (busy, idle) = rounds.split_at(ROUNDS);
+
+        let timers_per_s = median(idle.iter().map(|(total, seconds)| total / seconds));
+        let of_writes = median(busy.iter().map(|(total, seconds)| total - timers_per_s * seconds));
+        counts.push(of_writes / f64::from(options.writes));
 
         if let Some(kept) = &options.profiles {
-            fs::copy(busy_profile, kept.join(format!("{}-{role}", subject.name)))
+            fs::copy(profile(ROUNDS), kept.join(format!("{}-{role}", subject.name)))
                 .context("keep a profile")?;
         }
     }
