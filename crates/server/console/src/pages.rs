@@ -20,6 +20,7 @@ mod diff;
 pub(crate) mod download;
 pub(crate) mod edit;
 pub(crate) mod error_page;
+mod findings;
 pub(crate) mod history;
 pub(crate) mod key;
 pub(crate) mod keys;
