@@ -24,6 +24,11 @@ pub(crate) fn rate(per_second: f64) -> String {
 }
 
 pub(crate) fn ratio(factor: f64) -> String {
+    // Two decimals would show a tiny ratio as 0.
+    if factor > 0.0 && factor < 0.005 {
+        return "under 0.01×".to_owned();
+    }
+
     with_unit(factor, "×")
 }
 
@@ -87,6 +92,7 @@ mod tests {
         let sizes = [0.0, 1006.0, 0.32 * MIB, -2.0 * MIB].map(size);
         assert_eq!(sizes, ["0 B", "1,000 B", "330 KiB", "-2.0 MiB"]);
         assert_eq!(compared(&rate(23_678.0), Some(0.324)), "24,000/s, 0.32× etcd's");
+        assert_eq!(compared("24 ms", Some(0.001)), "24 ms, under 0.01× etcd's");
         assert_eq!(change(1.02), "+2%");
     }
 
