@@ -1,10 +1,11 @@
 //! Every reason for which a member waits or stops at its startup, or waits for a repair. Each has one text and one remedy.
 //!
-//! The log, `/readyz`, `explain`, the console and the table in `docs/repair.md` show these texts. Those that etcd has begin as etcd's.
+//! The log, `/readyz`, `explain` and the console show these texts. Those that etcd has begin as
+//! etcd's. A text that does not say what to do needs a row in `docs/repair.md`.
 
+use state::MemberId;
 use state::format_level::LevelTooHigh;
 use state::repair::Cause;
-use state::{FormatLevel, LogIndex, MemberId};
 
 use replication::identity::{Outdated, Superseded};
 use replication::repair::{RepairStatus, Wait};
@@ -148,44 +149,40 @@ pub enum Reason {
     Damage(String),
 }
 
-/// What ends a [`Reason`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+/// What ends a [`Reason`]. The simulator's operator acts on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Remedy {
-    #[error("None: it ends by itself.")]
+    /// None: it ends by itself.
     Patience,
-    #[error("Start the other members. If they are lost, recover.")]
+    /// Start the other members. If they are lost, recover.
     StartOthers,
-    #[error("Start the other members. If they are lost, stop this one and recover.")]
+    /// Start the other members. If they are lost, stop this one and recover.
     RecoverWithout,
-    #[error("Mount the disk. If it is lost and no leader has the data, salvage the files.")]
+    /// Mount the disk. If it is lost and no leader has the data, salvage the files.
     Mount,
-    #[error("Run `repair allow`.")]
+    /// Run `repair allow`.
     AllowRepair,
-    #[error("Add disk space.")]
+    /// Add disk space.
     AddSpace,
-    #[error("Give it a writable volume with free space.")]
+    /// Give it a writable volume with free space.
     MakeWritable,
-    #[error("Correct the settings, or install a newer release.")]
+    /// Correct the settings, or install a newer release.
     CorrectSettings,
-    #[error("Stop the other process of this member.")]
+    /// Stop the other process of this member.
     StopClone,
-    #[error(
-        "Choose one history. Once it has a leader, move the other directories away. Keep them."
-    )]
+    /// Choose one history. Once it has a leader, move the other directories away. Keep them.
     ChooseHistory,
-    #[error("Restore the other members too. Or, if they have a leader, move its directory away.")]
+    /// Restore the other members too. Or, if they have a leader, move its directory away.
     RestoreOthers,
-    #[error("Restore this member too, or let it join.")]
+    /// Restore this member too, or let it join.
     Join,
-    #[error("Open a place.")]
+    /// Open a place.
     OpenPlace,
-    #[error("Remove the member, and add it again with a new directory. Keep the old one.")]
+    /// Remove the member, and add it again with a new directory. Keep the old one.
     Replace,
-    #[error("Start it with `--rejoin`, which keeps its files.")]
+    /// Start it with `--rejoin`, which keeps its files.
     Rejoin,
-    #[error(
-        "Replace the member if others have the data. Otherwise salvage its files, or restore a backup."
-    )]
+    /// Replace the member if others have the data. Otherwise salvage it, or restore a backup.
     Salvage,
 }
 
@@ -248,58 +245,6 @@ impl Reason {
     pub fn repair_status(&self) -> Option<RepairStatus> {
         let Reason::Repair { cause, wait } = self else { return None };
         Some(fenced(*cause, *wait))
-    }
-
-    /// One example of each reason to wait, for the manual.
-    pub fn waits() -> Vec<Reason> {
-        let url = || "URL".to_owned();
-        let repairs = (1..).map_while(|number| Wait::try_from(number).ok());
-        let others = [
-            Reason::Unmounted("DIR has lost its log".to_owned()),
-            Reason::Objection(url()),
-            Reason::OtherCluster(url()),
-            Reason::Silent { url: url(), error: "ERROR".to_owned() },
-            Reason::OtherFlags(url()),
-            Reason::DataWithoutQuorum(url()),
-            Reason::NoQuorum,
-            Reason::NoPlace,
-            Reason::TwoClusters,
-            Reason::Unproved,
-            Reason::NoRepair(MemberId(1)),
-            Reason::Unwritable("write to DIR: ERROR".to_owned()),
-        ];
-        repairs.map(|wait| Reason::Repair { cause: Cause::Empty, wait }).chain(others).collect()
-    }
-
-    /// One example of each reason to stop that has a text of its own, for the manual.
-    pub fn stops() -> Vec<Reason> {
-        let member = MemberId(1);
-        vec![
-            Reason::AlreadyBootstrapped(member),
-            Reason::ClusterExists,
-            Reason::NoResponse,
-            Reason::Misfit("MEMBERS".to_owned()),
-            Reason::Etcd,
-            Reason::TooManyLearners,
-            Reason::FlagsChanged,
-            Reason::Level(LevelTooHigh {
-                active: FormatLevel(FormatLevel::HIGHEST.0 + 1),
-                highest: FormatLevel::HIGHEST,
-            }),
-            Reason::NotAlone,
-            Reason::NothingToForce,
-            Reason::NoRoom("ERROR".to_owned()),
-            Reason::RejoinSilent,
-            Reason::Removed,
-            Outdated::LostEntries { member, last: LogIndex(98), known: LogIndex(120) }.into(),
-            Superseded {
-                member,
-                recovery: state::recovery::Recovery { epoch: 1, ..Default::default() }.into(),
-            }
-            .into(),
-            Reason::RepairDisabled { path: "DIR".to_owned(), cause: Cause::Outdated },
-            Reason::Damage("DIR has lost its log".to_owned()),
-        ]
     }
 }
 
