@@ -18,7 +18,7 @@ pub(crate) struct Tree {
 const SKIPPED: &[&str] =
     &[".git", "target", "bin", "dist", "metastore-data", "node_modules", "generated"];
 /// The extensions of the files that are read.
-const READ: &[&str] = &["rs", "md", "toml", "txt"];
+const READ: &[&str] = &["rs", "md", "toml", "txt", "yaml", "service", "json", "js"];
 
 impl Tree {
     pub(crate) fn read(root: &Path) -> std::io::Result<Tree> {
