@@ -2,5 +2,7 @@
 
 mod docs;
 mod envtest;
+mod first_program;
+mod go;
 mod machines;
 pub(crate) mod markdown;

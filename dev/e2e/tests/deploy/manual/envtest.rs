@@ -5,8 +5,9 @@ use std::process::Command;
 
 use testkit::PATIENCE;
 use testkit::finished::run_within;
-use testkit::programs::{built, checkout, metastore, skipped};
+use testkit::programs::{built, checkout};
 
+use crate::manual::go;
 use crate::manual::markdown::blocks;
 
 #[test]
@@ -34,24 +35,14 @@ fn the_go_test_of_the_testing_page_passes() {
 
 /// A shell that finds Go, the server of this build and `kube-apiserver`. `None` means that the test is skipped.
 fn shell() -> Option<Command> {
-    let programs = metastore().parent().expect("it is in a directory");
-    let path = std::env::var("PATH").unwrap_or_default();
-    let path = format!("{}:{path}:/usr/local/go/bin:/usr/lib/go/bin", programs.display());
-    if Command::new("go").arg("version").env("PATH", &path).output().is_err() {
-        return skipped("Go is not installed");
-    }
+    let mut shell = go::shell()?;
     let api_server = built("scripts/install-kube-apiserver", &[])?;
-    let mut shell = Command::new("bash");
     shell
-        .env("PATH", path)
         .env("KUBEBUILDER_ASSETS", api_server.parent().expect("it is in a directory"))
         .env("KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT", "true")
         .env("KUBEBUILDER_CONTROLPLANE_START_TIMEOUT", format!("{}s", PATIENCE.as_secs()))
         .env("KUBEBUILDER_CONTROLPLANE_STOP_TIMEOUT", format!("{}s", PATIENCE.as_secs()))
         // With it, the test would write to the developer's own cluster.
-        .env_remove("USE_EXISTING_CLUSTER")
-        // These settings share the build cache with the other Go programs of `compat`.
-        .env("CGO_ENABLED", "0")
-        .env("GOFLAGS", "-trimpath -vet=off");
+        .env_remove("USE_EXISTING_CLUSTER");
     Some(shell)
 }

@@ -17,6 +17,7 @@
 //! ````
 //!
 //! `sh envtest` and `sh image` in `docs/testing.md` are likewise left to `envtest.rs` and `image/example.rs`.
+//! `sh program` is left to `first_program.rs`.
 //!
 //! In an output `...` matches anything within a line, and on its own line any lines.
 //!
@@ -65,7 +66,7 @@ pub(crate) fn commands(page: &str) -> Result<Vec<Command>, String> {
         let body: Vec<(usize, &str)> = body.collect();
         let words: Vec<&str> = info.split_whitespace().collect();
         let (block, options) = match &words[..] {
-            ["sh", "root" | "envtest" | "image"] => continue,
+            ["sh", "root" | "envtest" | "image" | "program"] => continue,
             ["sh", options @ ..] => {
                 let text = body.iter().flat_map(|(_, raw)| [raw, "\n"]).collect();
                 (vec![Command { line, text, shows: None, terminal: None }], options)
