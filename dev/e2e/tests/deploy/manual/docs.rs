@@ -32,8 +32,8 @@ use crate::manual::markdown::{Command, commands, is_shown};
 
 /// The address of the member on the pages.
 const ADDRESS_ON_PAGES: &str = "127.0.0.1:2379";
-/// Ports of members that a page starts.
-const OTHER_PORTS_ON_PAGES: [u16; 6] = [12379, 12380, 22379, 22380, 32379, 32380];
+/// Ports of members that a page starts, and of the collector of their traces.
+const OTHER_PORTS_ON_PAGES: [u16; 7] = [12379, 12380, 22379, 22380, 32379, 32380, 4317];
 /// The beginnings of blocks that the test must run.
 const BLOCKS: [&str; 3] = ["```sh\n", "```sh on=", "```console"];
 /// The page that sets up the cluster which other procedures start from.
