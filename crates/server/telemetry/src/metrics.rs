@@ -34,6 +34,7 @@ pub mod buffered;
 mod calls;
 pub mod data;
 pub mod inner_calls;
+pub mod last_hour;
 pub mod maintenance;
 pub mod peers;
 pub mod probes;

@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 use prometheus::TextEncoder;
 use thread_group::Local;
 
-use super::METRICS;
+use super::{METRICS, last_hour};
 
 /// The oldest sample is between 60 and 90 seconds old: long enough to type a command, and short enough to see a remedy work.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 const SAMPLE_COUNT: usize = 3;
 
 static BASELINE: Local<Baseline> = Local::new(Baseline::default);
@@ -18,11 +18,17 @@ static BASELINE: Local<Baseline> = Local::new(Baseline::default);
 #[derive(Default)]
 struct Baseline(Mutex<[String; SAMPLE_COUNT]>);
 
-/// Takes samples until it is dropped.
+/// Takes samples, also for [`last_hour`], until it is dropped.
 pub async fn record() {
+    // All counters begin at zero.
+    last_hour::add(&[]);
+
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let metrics = TextEncoder::new().encode_to_string(&METRICS.gather());
+        let metrics = METRICS.gather();
+        last_hour::add(&metrics);
+
+        let metrics = TextEncoder::new().encode_to_string(&metrics);
         BASELINE.with(|it| it.add(&metrics.unwrap_or_default()));
     }
 }
