@@ -21,7 +21,7 @@ use state::view::Tables;
 use state::{KeyRange, KeyspaceId};
 use telemetry::metrics::METRICS;
 
-use super::permissions::RequiresPermission;
+use super::permissions::{AnyUser, AuthRead, RequiresPermission};
 use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`KeyspaceApi::check_command`] and the
@@ -154,8 +154,23 @@ impl KeyspaceApi {
 
     /// Whether the caller may read all keys of this keyspace.
     pub fn may_read_all(&self, caller: &Caller) -> bool {
+        // No key is empty, so the widest permission begins at the key `\0`.
+        self.would_permit(caller, KeyRange { start: "\0".into(), ..KeyRange::all() })
+    }
+
+    /// Whether the caller has the rights of root in this keyspace.
+    pub fn has_root_rights(&self, caller: &Caller) -> bool {
+        self.would_permit(caller, AuthRead::UserList)
+    }
+
+    /// Whether the caller is a user of this keyspace, or needs to be none.
+    pub fn has_user_rights(&self, caller: &Caller) -> bool {
+        self.would_permit(caller, AnyUser("Status"))
+    }
+
+    fn would_permit(&self, caller: &Caller, request: impl RequiresPermission) -> bool {
         let principal = self.identify_now(caller);
-        principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all())).is_ok()
+        principal.and_then(|principal| self.authorize_principal(principal, request)).is_ok()
     }
 
     /// Checks the permission again, with the newest users and roles. A read calls it after it has read the data:
