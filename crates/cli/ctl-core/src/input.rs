@@ -2,11 +2,18 @@
 
 use std::ffi::OsString;
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use conventions::text_file;
 
 use crate::failure::{Exit, Failure};
-use crate::output::ESCAPES;
+use crate::output::{ESCAPES, say};
+
+/// How far the input after a password is searched for more of it. The input need not end: `yes`
+/// writes forever, and a program may keep its pipe open.
+const FURTHER_LINES_MAX: usize = 100;
+const FURTHER_LINES_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The bytes of an argument.
 pub fn bytes(argument: OsString) -> Vec<u8> {
@@ -45,8 +52,42 @@ pub fn password(prompt: &str) -> Result<String, Failure> {
         .map_err(|error| Failure::arguments(format!("failed to ask password: {error}")))
 }
 
-/// The first word of standard input, which may be a file in UTF-8 or UTF-16.
+/// The line on standard input, read as in a password file. It may be repeated, as for a prompt.
 pub fn piped_password() -> Result<String, Failure> {
+    let text = read_secret()?;
+    let password = text.lines().next().unwrap_or_default().trim_end();
+
+    if text.lines().any(|line| is_other_line(line, password)) || has_other_line(password) {
+        let failure = Failure::arguments("the password on standard input has several lines");
+        return Err(failure.advise("Nothing was changed. Pass one line, as `head -n 1` does."));
+    }
+    if password.is_empty() {
+        say("Warning: the password on standard input is empty.");
+    }
+    Ok(password.to_owned())
+}
+
+/// Whether the rest of standard input has anything but this password.
+fn has_other_line(password: &str) -> bool {
+    if std::io::stdin().is_terminal() {
+        return false;
+    }
+
+    let password = password.to_owned();
+    let (sender, found) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut lines = std::io::stdin().lines().take(FURTHER_LINES_MAX);
+        sender.send(lines.any(|line| line.map_or(true, |line| is_other_line(&line, &password))))
+    });
+    found.recv_timeout(FURTHER_LINES_WAIT_MAX).unwrap_or(false)
+}
+
+fn is_other_line(line: &str, password: &str) -> bool {
+    !text_file::secret(line.into()).is_ok_and(|line| line.is_empty() || line == password)
+}
+
+/// The first line of standard input that is not blank, or all lines of a file in UTF-16.
+fn read_secret() -> Result<String, Failure> {
     let failed = |error: std::io::Error| Failure::io("read the input", &error);
     loop {
         let mut bytes = Vec::new();
@@ -58,7 +99,7 @@ pub fn piped_password() -> Result<String, Failure> {
         let is_last = bytes.is_empty() || std::io::stdin().is_terminal();
         let text = text_file::secret(bytes).map_err(std::io::Error::other).map_err(failed)?;
         if is_last || !text.is_empty() {
-            return Ok(text.split_whitespace().next().unwrap_or_default().to_owned());
+            return Ok(text);
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) enum User {
         /// The name, or name:password.
         #[arg(value_name = "NAME")]
         arguments: Vec<String>,
-        /// Ask for the password; with `=false`, it is read from standard input.
+        /// Ask for the password; with `=false`, it is the line on standard input.
         #[arg(long, action = ArgAction::Set, default_value = "true")]
         #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         interactive: bool,
@@ -52,7 +52,7 @@ pub(crate) enum User {
     Passwd {
         #[arg(value_name = "NAME", add = complete::users())]
         arguments: Vec<String>,
-        /// Ask for the password; with `=false`, it is read from standard input.
+        /// Ask for the password; with `=false`, it is the line on standard input.
         #[arg(long, action = ArgAction::Set, default_value = "true")]
         #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         interactive: bool,
@@ -134,7 +134,7 @@ impl User {
 fn read_password(context: &Context, name: &str, interactive: bool) -> Result<String, Failure> {
     match interactive {
         true => new_password(name),
-        // For the scripts of etcdctl, a byte order mark is a part of the password.
+        // etcdctl takes the first word, with a byte order mark if there is one.
         false if context.program == "etcdctl" => read_word(),
         false => piped_password(),
     }

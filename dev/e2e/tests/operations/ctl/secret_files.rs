@@ -1,5 +1,7 @@
 //! Files with secrets, as editors and shells save them.
 
+use std::path::Path;
+
 use testkit::Member;
 use testkit::certificate::Certificate;
 use testkit::finished::run;
@@ -28,6 +30,41 @@ fn the_password_is_what_a_person_sees() {
         ctl(&member, "user passwd root --interactive=false --user=root:secret", &file);
         ctl(&member, "auth disable --user=root --password-file=password", b"");
     }
+}
+
+#[test]
+fn a_password_is_taken_whole_or_rejected() {
+    const PHRASE: &str = "a long:pass,\tphrase=ä";
+    let member = Member::start(&["--bcrypt-cost=4"]);
+    std::fs::write(member.folder().join("password"), PHRASE).expect("write a file");
+    ctl(&member, "user add root --interactive=false", PHRASE.as_bytes());
+    ctl(&member, "auth enable", b"");
+
+    // Each change logs in with the password that the change before it has set.
+    let passwd = |program: &Path, input: &[u8]| {
+        let mut command = bare(program, member.folder());
+        command.env("ETCDCTL_ENDPOINTS", member.client_url()).arg(format!("--user=root:{PHRASE}"));
+        command.args(["user", "passwd", "root", "--interactive=false"]);
+        String::from_utf8_lossy(&run(&mut command, input).expect("it starts").stderr).into_owned()
+    };
+    for (text, error) in [
+        (format!("\u{feff}{PHRASE}\r\n\r\n"), ""),
+        (format!("{PHRASE}\n{PHRASE}\n"), ""),
+        ("first\n\nsecond".to_owned(), "several lines"),
+        ("long ".repeat(15), "exceeds 72 bytes"),
+    ] {
+        for input in [utf16(&text), text.into_bytes()] {
+            let said = passwd(metastorectl(), &input);
+            assert!(said.contains(error) && said.is_empty() == error.is_empty(), "{said}");
+        }
+    }
+    ctl(&member, "user list --user=root --password-file=password", b"");
+
+    let etcdctl = member.folder().join("etcdctl");
+    std::os::unix::fs::symlink(metastorectl(), &etcdctl).expect("a link");
+    assert_eq!(passwd(&etcdctl, b"first word\nmore\n"), "");
+    ctl(&member, "user add ada:pass:word --user=root:first", b"");
+    ctl(&member, "user get ada --user=ada --password=pass:word", b"");
 }
 
 #[test]
