@@ -41,18 +41,35 @@ struct Contexts {
     contexts: BTreeMap<String, Options>,
 }
 
-/// The options with this name, or those that `use` has chosen.
+/// The options with this name, or those that `use` has chosen. A name that is not known is an
+/// error, because the command would reach the default endpoint instead.
 pub(crate) fn options(name: Option<&str>) -> Result<Options, Failure> {
-    let Some(path) = path() else { return Ok(Options::new()) };
-    let mut saved = Contexts::read(&path)?;
-    match name {
-        Some(NO_CONTEXT) => Ok(Options::new()),
-        Some(name) => saved.contexts.remove(name).ok_or_else(|| saved.unknown(name)),
-        None => {
-            let current = saved.current.and_then(|current| saved.contexts.remove(&current));
-            Ok(current.unwrap_or_default())
+    let path = path();
+    let mut saved = path.as_deref().map(Contexts::read).transpose()?.unwrap_or_default();
+    let path = path.unwrap_or_default();
+
+    let current = saved.current.take().filter(|current| !current.is_empty());
+    let Some(chosen) = name.or(current.as_deref()) else { return Ok(Options::new()) };
+    let options = match saved.contexts.remove(chosen) {
+        Some(options) if name != Some(NO_CONTEXT) => options,
+        _ if chosen == NO_CONTEXT => Options::new(),
+        _ if name.is_some() => return Err(saved.unknown(chosen)),
+        _ => {
+            let place = format!("\"current\" in {}", path.display());
+            return Err(saved.unknown(chosen).map_message(|why| format!("{place}: {why}")));
         }
+    };
+
+    if let Some(option) = options.keys().find(|option| !is_option(option)) {
+        let message = format!("{}: {chosen:?} has the unknown option {option:?}", path.display());
+        return Err(Failure::error(message).advise("Correct the file. `options` lists the names."));
     }
+    Ok(options)
+}
+
+fn is_option(name: &str) -> bool {
+    let definition = ctl_core::options::Options::definition();
+    definition.get_arguments().any(|option| option.get_long() == Some(name))
 }
 
 /// The names of all saved options.

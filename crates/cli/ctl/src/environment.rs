@@ -23,6 +23,9 @@ const PREFIX: &str = "ETCDCTL_";
 /// Variables that are no options: two of `watch`, and one of older versions.
 const OTHERS: &[&str] = &["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
 
+/// The commands that reach no cluster. They work with a wrong context, which `use` can replace.
+const LOCAL_COMMANDS: &[&str] = &["use", "options", "version", "completion", "man"];
+
 /// A valid command line.
 pub(crate) struct Parsed<C> {
     pub(crate) cli: C,
@@ -47,9 +50,14 @@ pub(crate) fn parse<C: FromArgMatches>(
         return Err(failure.advise("Unset the environment variable, or omit the flag."));
     }
     let has_context = given.contains_key("context") || variables.contains_key("context");
+    let is_local = matches.subcommand_name().is_some_and(|name| LOCAL_COMMANDS.contains(&name));
+    let saved = |name: Option<&str>| match contexts::options(name) {
+        Err(_) if is_local && name.is_none() => Ok(BTreeMap::new()),
+        options => options,
+    };
     let Choice { added, warning } = match is_etcdctl && !has_context {
         true => Choice { added: variables, warning: None },
-        false => choose(&given, &variables, contexts::options)?,
+        false => choose(&given, &variables, saved)?,
     };
     warning.iter().for_each(|warning| say(format_args!("Warning: {warning}")));
     if !added.is_empty() {

@@ -87,3 +87,32 @@ fn commands_print_only_json_if_asked() {
         assert!(found.is_some_and(|it| expected.is_empty() || it == expected), "{line}: {text}");
     }
 }
+
+#[test]
+fn a_misspelt_context_is_an_error_until_another_is_chosen() {
+    let member = Member::each().next().expect("a member of MetaStore");
+    let home = tempfile::tempdir().expect("a directory");
+    let path = home.path().join("metastore/contexts.json");
+    let ctl = |line: &str| {
+        let mut command = member.command(line);
+        command.env_remove("ETCDCTL_ENDPOINTS").env("XDG_CONFIG_HOME", home.path());
+        String::from_utf8_lossy(&run(&mut command, b"").expect("it starts").stderr).into_owned()
+    };
+    let save = format!("use staging --endpoints={}", member.server.address);
+    assert_eq!(ctl(&save), "");
+    let saved = std::fs::read_to_string(&path).expect("it is saved");
+
+    for (right, wrong) in
+        [("current", "curent"), ("endpoints", "endpionts"), ("staging", "stagign")]
+    {
+        std::fs::write(&path, saved.replacen(right, wrong, 1)).expect("write a file");
+        // Without a key, not even a faulty program would connect to the default endpoint.
+        let error = ctl("get");
+        assert!(error.contains(wrong) && error.contains("contexts.json"), "{error}");
+    }
+    assert_eq!(ctl("version") + &ctl("use staging"), "");
+    assert_eq!(std::fs::read_to_string(&path).expect("it is saved"), saved);
+
+    let homeless = member.run("get a --context staging");
+    assert!(homeless.starts_with("Error: no options are saved"), "{homeless}");
+}
