@@ -7,6 +7,7 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use crate::calls::{Call, undecodable};
 use crate::failure::{Exit, Failure};
 use crate::input;
 use crate::options::Options;
-use crate::output::{Output, Text, print_json, say};
+use crate::output::{Output, Progress, Text, print_json, say};
 pub use store::WatchStream;
 
 /// The size limit of a request, if the options do not set one.
@@ -49,6 +50,8 @@ pub struct Cluster {
     answer_bytes_max: usize,
     /// For requests that contain their credentials.
     fallback_password: Option<String>,
+    /// See [`Cluster::with_progress`].
+    progress: Option<Arc<Progress>>,
 }
 
 impl Context {
@@ -139,6 +142,7 @@ impl Context {
             request_bytes_max: limit(self.options.max_request_bytes, REQUEST_BYTES_MAX),
             answer_bytes_max: limit(self.options.max_recv_bytes, usize::MAX),
             fallback_password: self.options.fallback_password.clone(),
+            progress: None,
         }
     }
 

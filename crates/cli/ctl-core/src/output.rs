@@ -14,20 +14,20 @@
 mod change;
 pub mod json;
 mod key_values;
-mod progress;
 mod quote;
 
 use std::fmt::Display;
 use std::io::Write as _;
 
+use conventions::progress;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 
 use crate::failure::{Exit, Failure};
 pub use change::Change;
+pub use conventions::progress::{Progress, Unit};
 pub use conventions::{Table, size};
 use json::Named;
-pub use progress::Progress;
 pub(crate) use quote::ESCAPES;
 pub use quote::{printable, quoted, shown, shown_json};
 
@@ -141,7 +141,7 @@ pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
 /// Prints one line to standard error.
 pub fn say(line: impl Display) {
     // Nobody is left to tell if standard error is closed.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = progress::hidden(|| writeln!(std::io::stderr(), "{line}"));
 }
 
 /// Text for standard output. Keys and values may be any bytes.
@@ -206,7 +206,9 @@ pub fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 /// Writes to standard output. The end of the reader, such as `head`, is no failure of the command.
 fn print(bytes: &[u8]) -> Result<(), Failure> {
     let mut output = std::io::stdout().lock();
-    output.write_all(bytes).and_then(|()| output.flush()).map_err(|error| match error.kind() {
+    let mut write = || output.write_all(bytes).and_then(|()| output.flush());
+    let written = if *quote::IS_TERMINAL { progress::hidden(write) } else { write() };
+    written.map_err(|error| match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::reported(),
         _ => Failure::io("write the output", &error),
     })

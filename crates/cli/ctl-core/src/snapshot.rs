@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt as _;
 use crate::calls::send;
 use crate::cluster::Cluster;
 use crate::failure::{Exit, Failure, of_status};
-use crate::output::Progress;
+use crate::output::{Progress, Unit};
 
 /// The last part of a snapshot is the checksum of the others.
 const CHECKSUM_BYTES: usize = 32;
@@ -46,7 +46,7 @@ async fn write(cluster: &Cluster, path: &Path) -> Result<String, Failure> {
     let mut parts = cluster.open(rpc, pb::SnapshotRequest {}, send).await?;
     let (mut version, mut last_bytes, mut count) = (String::new(), 0, 0_u64);
     let interrupted = |status: tonic::Status| Failure::new(Exit::Interrupted, of_status(&status));
-    let progress = Progress::of_bytes();
+    let progress = Progress::new("save", Unit::Bytes, 0);
     while let Some(part) = parts.message().await.map_err(interrupted)? {
         file.write_all(&part.blob).await.map_err(failed("write"))?;
         if !part.version.is_empty() {

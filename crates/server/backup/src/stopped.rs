@@ -13,6 +13,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, anyhow};
 use config::Config;
+use conventions::progress::hidden;
 use member::startup::encryption_key;
 use replication::consensus;
 use storage::data_dir::{CopyPurpose, DataDir, DataDirError, Stamp, WorkingCopy};
@@ -45,7 +46,10 @@ impl StoppedMember {
             let is_of_disk = matches!(error.downcast_ref(), None | Some(DataDirError::File(_)));
             others.iter().filter(|_| is_of_disk).find_map(|it| copy_into(it).ok()).ok_or(error)
         })?;
-        StoppedMember::of(copy, folder, master_keys(arguments)?.as_ref())
+
+        // The command that prints the keys may ask for a passphrase.
+        let master = hidden(|| master_keys(arguments))?;
+        StoppedMember::of(copy, folder, master.as_ref())
     }
 
     /// `folder` contains the `copy`.

@@ -20,6 +20,7 @@ mod keyspaces;
 mod member;
 mod more_commands;
 mod options;
+mod progress;
 mod secret_files;
 mod shells;
 mod terminal;

@@ -1,5 +1,6 @@
 //! A cluster as the [`Store`] of the crate `key-tools`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
@@ -17,6 +18,7 @@ use tonic::{Response, Streaming};
 use super::Cluster;
 use crate::calls::Call as _;
 use crate::failure::{Failure, of_status};
+use crate::output::{Progress, Unit};
 
 /// Requests of a watch stream that wait for the connection: more than people type.
 const WATCH_REQUESTS_MAX: usize = 64;
@@ -30,6 +32,19 @@ pub struct WatchStream {
 }
 
 impl Cluster {
+    /// The same cluster. Until it is dropped, a terminal shows how much it has read as a [`Store`].
+    pub fn with_progress(&self) -> Cluster {
+        let progress = Progress::new("read", Unit::Bytes, 0);
+        Cluster { progress: Some(Arc::new(progress)), ..self.clone() }
+    }
+
+    /// Adds a key that was read to the progress.
+    pub fn count(&self, kv: &KeyValue) {
+        if let Some(progress) = &self.progress {
+            progress.add((kv.key.len() + kv.value.len()) as u64);
+        }
+    }
+
     /// Opens a stream with its first watcher.
     pub async fn open_watch(&self, create: pb::WatchCreateRequest) -> Result<WatchStream, Failure> {
         let first = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -99,7 +114,7 @@ impl Store for Cluster {
             let page = page.map(|page| page.into_iter().map(message).map(Ok));
             Ok::<_, Failure>(page.map(|page| (stream::iter(page), pages)))
         });
-        pages.try_flatten().boxed()
+        pages.try_flatten().inspect_ok(|kv| self.count(kv)).boxed()
     }
 
     fn watch(
@@ -111,7 +126,14 @@ impl Store for Cluster {
                 Ok(Some((watch.next_with_progress().await?, watch)))
             })
         };
-        stream::once(self.open_watch(request)).map_ok(responses).try_flatten().boxed()
+        let count = |response: &pb::WatchResponse| {
+            response.events.iter().flat_map(|event| &event.kv).for_each(|kv| self.count(kv));
+        };
+        stream::once(self.open_watch(request))
+            .map_ok(responses)
+            .try_flatten()
+            .inspect_ok(count)
+            .boxed()
     }
 
     /// Without the size limit of this client: whatever was stored can be written again.

@@ -20,6 +20,7 @@ use metastore_proto::metastore::v1::EtcdEntry;
 use prost::encoding::message::encoded_len;
 
 use crate::failure::{Exit, Failure};
+use crate::output::{Progress, Unit};
 
 /// A part is one entry of the log, which delays the writes of all keyspaces while it is applied.
 const PART_BYTES_MAX: usize = 512 << 10;
@@ -65,6 +66,7 @@ impl EtcdFile {
     }
 
     pub async fn check(file: File, name: String, digest: Digest) -> Result<EtcdFile, Failure> {
+        let _progress = Progress::new("check", Unit::Bytes, 0);
         let check = move || {
             let database = open_database(file, digest);
             let scanned = database.and_then(|database| EtcdFile::scan(database, name.clone()));

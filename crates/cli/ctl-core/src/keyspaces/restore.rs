@@ -16,7 +16,7 @@ use super::etcd_file::EtcdFile;
 use super::{delete, keyspace_of, rejected};
 use crate::calls::Call as _;
 use crate::failure::Failure;
-use crate::output::{Progress, say};
+use crate::output::{Progress, Unit, say};
 
 /// How long a request is repeated: enough for an election, or for the restart of a single member.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ impl<'a> UnfinishedRestore<'a> {
 
     /// Sends all parts. The next one is read while the cluster applies one.
     pub async fn send(&mut self, file: EtcdFile) -> Result<(), Failure> {
-        let progress = Progress::new(file.entries_count());
+        let progress = Progress::new("write", Unit::Items("entries"), file.entries_count());
         let (sender, mut parts) = mpsc::channel(1);
         let read = move || file.read_parts(&mut |part| sender.blocking_send(part).is_ok());
         let reader = tokio::task::spawn_blocking(read);
@@ -92,6 +92,7 @@ impl<'a> UnfinishedRestore<'a> {
     }
 
     async fn finish(&self, ending: Ending) -> Result<own_pb::Keyspace, Failure> {
+        let _progress = Progress::new("finish", Unit::Bytes, 0);
         let (id, parts, Ending { follow, only_if_unused }) = (self.id, self.parts_count, ending);
         let request = own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused };
         match retry(|| request.send_to(self.client)).await {

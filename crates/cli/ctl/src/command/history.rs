@@ -78,7 +78,7 @@ impl Changes {
             only_deletions: self.deletions,
             until: None,
         };
-        let recent = search.run(&cluster).await?;
+        let recent = search.run(&cluster.with_progress()).await?;
         let revisions: Vec<i64> = recent.changes.iter().map(|it| it.first_revision).collect();
         let changes = recent.changes.iter().zip(times_of(context, &revisions).await);
         if context.wants_json() {

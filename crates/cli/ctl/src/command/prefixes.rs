@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write as _;
 
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
-use ctl_core::output::{Text, shown, size};
+use ctl_core::keyspaces;
+use ctl_core::output::{Text, say, shown, size};
 use key_tools::store;
 use key_tools::usage::{Groups, Measurement, Usage};
 use metastore_client::{Client, KeyRange};
 use serde_json::json;
+
+/// The tenants that `du` names, so that they fit one line.
+const NAMED_TENANTS_MAX: usize = 3;
 
 #[derive(Args, Debug)]
 struct Selection {
@@ -37,6 +40,7 @@ pub(crate) struct Tree {
 /// Prints how much space keys and values need, by prefix.
 ///
 /// The sizes include the history since the last compaction, as the quota does. The command reads all of it.
+/// It measures one keyspace. Without a prefix, it also names the largest tenants.
 #[derive(Args, Debug)]
 pub(crate) struct Du {
     #[command(flatten)]
@@ -131,12 +135,41 @@ impl Du {
         };
         let keys = store::Selection::Prefix(prefix.clone().into());
         let measurement = Measurement { keys, has_history: !no_history, group: &group };
-        let groups = measurement.run(&context.connect().await?).await?.ok_or_else(|| {
+        let cluster = context.connect().await?;
+        let groups = measurement.run(&cluster.with_progress()).await?.ok_or_else(|| {
             Failure::error("the keys are compacted faster than they can be read")
                 .advise("Choose a longer prefix, or add `--no-history`.")
         })?;
-        report_usage(context, &name, groups)
+        report_usage(context, &name, groups)?;
+
+        let is_default =
+            context.options.keyspace.as_ref().is_none_or(|it| it == keyspaces::DEFAULT);
+        let is_whole = name.trim_start_matches(separator).is_empty();
+        if is_default && is_whole && !context.wants_json() {
+            say_tenants(&cluster.client).await;
+        }
+        Ok(())
     }
+}
+
+/// Names the largest tenants, because they count towards the same quota as `default`.
+async fn say_tenants(client: &Client) {
+    // etcd has no tenants, and only root of `default` may list them.
+    let mut tenants = keyspaces::list(client).await.unwrap_or_default();
+    tenants.retain(|it| it.name != keyspaces::DEFAULT && it.size_bytes > 0);
+    tenants.sort_by_key(|it| std::cmp::Reverse(it.size_bytes));
+    let Some(largest) = tenants.first() else { return };
+
+    let total_bytes = tenants.iter().map(|it| it.size_bytes).fold(0, u64::saturating_add);
+    let named = tenants.iter().take(NAMED_TENANTS_MAX);
+    let named: Vec<_> = named.map(|it| format!("{} ({})", it.name, size(it.size_bytes))).collect();
+    say(format_args!(
+        "Tenants take another {} with their history. The largest: {}.\n\
+         `du --keyspace {}` looks into one, and `keyspace list` shows all.",
+        size(total_bytes),
+        named.join(", "),
+        largest.name
+    ));
 }
 
 fn report_usage(context: &Context, prefix: &str, groups: Groups) -> Result<(), Failure> {
@@ -170,11 +203,10 @@ fn report_usage(context: &Context, prefix: &str, groups: Groups) -> Result<(), F
     context.report(&text, &json)?;
     if total.history_bytes > 0 && !context.wants_json() {
         // Scripts take each line of the standard output for a prefix.
-        let _ = writeln!(
-            std::io::stderr(),
+        say(format_args!(
             "{} of this is history, which `compaction` removes. `--no-history` leaves it out.",
             size(total.history_bytes)
-        );
+        ));
     }
     Ok(())
 }

@@ -15,7 +15,8 @@ use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
-use ctl_core::output::{Progress, shown};
+use ctl_core::output::{Progress, Unit, shown};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use key_tools::changes::missing_at;
 use key_tools::restore::{self, Counts, Step};
 use key_tools::store::{Selection, Store as _, is_compacted, newest_revision};
@@ -103,6 +104,11 @@ impl Restore {
         let key = bytes(self.key.clone()).into();
         let keys = if self.prefix { Selection::Prefix(key) } else { Selection::Key(key) };
         let Earlier { revision, kvs, origin } = self.earlier(context, cluster, &keys).await?;
+
+        // Until now, the program that reads a backup has shown its own progress.
+        let cluster = &cluster.with_progress();
+        let kvs = kvs.inspect_ok(|kv| cluster.count(kv)).boxed();
+
         let preview_revision = newest_revision(cluster, &keys).await?;
         let restore = restore::Restore {
             keys: keys.clone(),
@@ -185,7 +191,8 @@ impl Preview {
         let (mut interrupt, mut terminate) =
             (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?);
         let writes: Vec<_> = self.steps.iter().filter_map(Step::write).collect();
-        let (mut outcome, progress) = (Outcome::default(), Progress::new(writes.len() as u64));
+        let mut outcome = Outcome::default();
+        let progress = Progress::new("write", Unit::Items("keys"), writes.len() as u64);
         let writing = outcome.write(cluster, &writes, Order::Any, |done| progress.add(done as u64));
         let written = tokio::select! {
             written = writing => written,

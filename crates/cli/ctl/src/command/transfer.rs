@@ -2,19 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::fs::File;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileTypeExt as _;
 
 use clap::Args;
+use conventions::progress;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{self, bytes};
 use ctl_core::join::try_join_all;
-use ctl_core::output::{Change, Progress, Text, print_json, print_line, say, shown, shown_json};
+use ctl_core::output::{
+    Change, Progress, Text, Unit, print_json, print_line, say, shown, shown_json,
+};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use key_tools::backoff::admitted;
 use key_tools::json_line::JsonLine;
 use key_tools::restore::Leases;
 use key_tools::store::{Selection, Store as _, newest_revision};
 use key_tools::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
+use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;
 
@@ -46,9 +53,15 @@ pub(crate) struct Import {
 impl Export {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let cluster = context.connect().await?;
-        let kvs = cluster.list(&Selection::Prefix(bytes(self.prefix).into()), 0, true);
-        let mut pages = kvs.ready_chunks(PRINTED_LINES_MAX);
+        let keys = Selection::Prefix(bytes(self.prefix).into());
+        let progress = export_progress(&cluster, &keys).await;
+
+        let mut pages = cluster.list(&keys, 0, true).ready_chunks(PRINTED_LINES_MAX);
         while let Some(page) = pages.next().await {
+            if let Some(progress) = &progress {
+                progress.add(page.len() as u64);
+            }
+
             let mut text = Text::default();
             for kv in page {
                 text.line(shown_json(JsonLine::of(&kv?).to_string()));
@@ -59,11 +72,29 @@ impl Export {
     }
 }
 
+/// `None` in a pipeline, whose next program may write to the terminal at any moment.
+async fn export_progress(cluster: &Cluster, keys: &Selection) -> Option<Progress> {
+    let output = File::from(std::io::stdout().as_fd().try_clone_to_owned().ok()?);
+    let kind = output.metadata().ok()?.file_type();
+    if !progress::is_shown() || kind.is_fifo() || kind.is_socket() {
+        return None;
+    }
+
+    let progress = Progress::new("read", Unit::Items("keys"), 0);
+    // The export does not depend on the total.
+    if let Ok(all) = cluster.range(pb::RangeRequest { count_only: true, ..keys.range() }).await {
+        progress.set(0, all.count.unsigned_abs());
+    }
+    Some(progress)
+}
+
 impl Import {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let cluster = context.connect().await?;
-        let mut kvs =
-            parse(input::read_all().map_err(|error| Failure::io("read the input", &error))?)?;
+        let file = input::read_all().map_err(|error| Failure::io("read the input", &error))?;
+
+        let progress = Progress::new("check", Unit::Items("lines"), 0);
+        let mut kvs = parse(file, &progress)?;
         let read = kvs.len();
         let mut leases = Leases::new(&cluster);
         leases.look_up(kvs.iter().map(|kv| kv.lease).collect()).await?;
@@ -81,10 +112,10 @@ impl Import {
         }
         let skipped = read - kvs.len();
         if self.dry_run {
-            return compare(context, &cluster, &kvs, read).await;
+            return compare(context, &cluster, &kvs, read, progress).await;
         }
         let mut outcome = Outcome::default();
-        let result = write(&cluster, kvs, &mut outcome).await;
+        let result = write(&cluster, kvs, &mut outcome, progress).await;
         let written = outcome.written;
         if context.wants_json() {
             print_json(&json!({"read": read, "written": written, "skipped": skipped}))?;
@@ -100,7 +131,7 @@ impl Import {
     }
 }
 
-fn parse(file: Vec<u8>) -> Result<Vec<KeyValue>, Failure> {
+fn parse(file: Vec<u8>, progress: &Progress) -> Result<Vec<KeyValue>, Failure> {
     let invalid =
         |why: String| Failure::new(Exit::InvalidInput, why).advise("Nothing was written.");
     let text = conventions::text_file::decode(file).map_err(|error| invalid(error.to_string()))?;
@@ -108,7 +139,7 @@ fn parse(file: Vec<u8>) -> Result<Vec<KeyValue>, Failure> {
     let parse = |(line, number): (&str, u64)| {
         JsonLine::parse(line).map_err(|why| invalid(format!("line {number}: {why}")))
     };
-    lines.map(parse).collect()
+    lines.inspect(|_| progress.add(1)).map(parse).collect()
 }
 
 /// A key keeps its lease, unless its line names one.
@@ -116,6 +147,7 @@ async fn write(
     cluster: &Cluster,
     kvs: Vec<KeyValue>,
     outcome: &mut Outcome,
+    progress: Progress,
 ) -> Result<(), Failure> {
     let (lines, mut seen) = (kvs.len(), BTreeSet::new());
     let first_attempt = |KeyValue { key, value, lease, .. }| {
@@ -126,7 +158,9 @@ async fn write(
     let last_lines = kvs.into_iter().rev().filter(|kv| seen.insert(kv.key.clone()));
     let mut writes: Vec<Write> = last_lines.map(first_attempt).collect();
     writes.reverse();
-    let (progress, mut has_warned) = (Progress::new(writes.len() as u64), false);
+
+    progress.begin("write", Unit::Items("keys"), writes.len() as u64);
+    let mut has_warned = false;
     for batch in writes.chunks_mut(BATCH_WRITES_MAX) {
         let (written, rejected) = (outcome.written, outcome.rejected.len());
         let mut result = write_batch(cluster, batch, outcome).await;
@@ -213,7 +247,9 @@ async fn compare(
     cluster: &Cluster,
     kvs: &[KeyValue],
     read: usize,
+    progress: Progress,
 ) -> Result<(), Failure> {
+    progress.begin("compare", Unit::Items("keys"), kvs.len() as u64);
     let (mut text, mut new, mut changed) = (Text::default(), BTreeSet::new(), BTreeSet::new());
     for batch in kvs.chunks(BATCH_WRITES_MAX) {
         let gets = batch.iter().map(|kv| async {
@@ -228,7 +264,10 @@ async fn compare(
             keys.insert(&kv.key);
             text.line(format_args!("{change} {}", shown(&kv.key)));
         }
+        progress.add(batch.len() as u64);
     }
+    drop(progress);
+
     if context.wants_json() {
         let [new, changed] = [new, changed]
             .map(|keys| keys.iter().map(|key| JsonLine::new(key, None)).collect::<Vec<_>>());

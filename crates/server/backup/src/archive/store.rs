@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use config::StoreTimeouts;
+use conventions::progress::hidden;
 use futures_util::TryStreamExt as _;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
@@ -107,7 +108,7 @@ impl BackupStore {
     /// # Errors
     /// It is not an address, or the directory does not exist.
     pub fn open(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
-        let warn = |text: &str| drop(writeln!(std::io::stderr(), "warning: {text}"));
+        let warn = |text: &str| drop(hidden(|| writeln!(std::io::stderr(), "warning: {text}")));
         BackupStore::connect(address, timeouts, warn)
     }
 

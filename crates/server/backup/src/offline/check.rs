@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use config::Config;
+use conventions::progress::{Progress, Unit};
 use member::applier::engines;
 use member::startup::{SavedState, log, read_log};
 use replication::snapshots::due_at_startup;
@@ -27,6 +28,7 @@ Without others, restore a backup, or save what can be read with `metastore repai
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
+    let progress = Progress::new("open", Unit::Bytes, 0);
     let mut member = StoppedMember::open(arguments, CopyPurpose::Check)?;
     let stamp = member.stamp();
     let (id, cluster, engine) = (stamp.member.0, stamp.cluster.0, &stamp.engine);
@@ -35,8 +37,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         json: json!({"member_id": format!("{id:x}"), "cluster_id": format!("{cluster:x}"), "engine": engine}),
     };
 
-    let errors = read(&member.config, &mut member.data_dir, &mut report);
+    let begin = |step| progress.begin(step, Unit::Bytes, 0);
+    let errors = read(&member.config, &mut member.data_dir, &mut report, &begin);
     let mut problems: Vec<String> = errors.iter().map(|error| format!("{error:#}")).collect();
+    begin("check the values");
     let damaged = engines::verify(&member.config, &member.data_dir).unwrap_or_else(|error| {
         problems.push(format!("the saved state: {error:#}"));
         problems.dedup();
@@ -77,19 +81,28 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
 
 /// Whether a member could read the log and all of the saved state.
 pub(super) fn is_readable(config: &Config, data_dir: &mut Arc<DataDir>) -> bool {
-    read(config, data_dir, &mut Report { text: String::new(), json: json!({}) }).is_empty()
+    read(config, data_dir, &mut Report { text: String::new(), json: json!({}) }, &|_| ()).is_empty()
         && engines::verify(config, data_dir).is_ok()
 }
 
-/// Returns the errors that a startup would meet.
-fn read(config: &Config, data_dir: &mut Arc<DataDir>, report: &mut Report) -> Vec<anyhow::Error> {
+/// Returns the errors that a startup would meet. `begin` gets the name of each step.
+fn read(
+    config: &Config,
+    data_dir: &mut Arc<DataDir>,
+    report: &mut Report,
+    begin: &dyn Fn(&'static str),
+) -> Vec<anyhow::Error> {
+    begin("read the log");
     let log = match read_log(config, data_dir).map_err(|fault| fault.error) {
         Ok(log) => log.context("the log is missing"),
         Err(LogStartError::Read(error)) => Err(error).context("the log"),
         Err(error) => Err(error.into()),
     };
+
+    begin("read the saved state");
     let saved = SavedState::read(config, data_dir).context("the saved state");
 
+    begin("check the log");
     let saved = saved.and_then(|saved| describe_state(&saved, report).map(|()| saved));
     let errors = match (log.and_then(|log| describe_log(log, report)), saved) {
         (Ok(()), Ok(saved)) => [check_fit(config, data_dir, &saved).err(), None],

@@ -15,6 +15,7 @@ use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, ensure};
+use conventions::progress::hidden;
 use key_tools::json_line::JsonLine;
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
@@ -77,7 +78,7 @@ impl Keys {
             name = DEFAULT_NAME;
         }
         // An error means that the reader has closed the output.
-        let _ = io::stderr().write_all(opened.warning_lines().as_bytes());
+        let _ = hidden(|| io::stderr().write_all(opened.warning_lines().as_bytes()));
         let view = keyspaces::select(opened.view(), name)?;
         let revision = checked_revision(&*view, wanted)?;
         let values = selection.values(&*view, revision, &mut report)?;

@@ -1,24 +1,25 @@
-//! Lines about the progress of a long command.
+//! The progress of work on a backup. A terminal shows [the line of all commands](terminal), and a
+//! file or a log gets lines that stay:
 //!
 //! ```text
 //! write: 1.2 GB of 4.0 GB, 210 MB/s, 13 s left
 //! ```
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
+use conventions::progress::{self as terminal, Unit};
 use conventions::size;
 use storage::restore::Progress;
 
-/// The time between two lines on a terminal.
-const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two lines that are kept, in a file or a log.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Writes lines about the steps of the work.
 pub struct Reporter {
     write: fn(&str),
-    interval: Duration,
+    /// Takes the place of the lines.
+    terminal: Option<terminal::Progress>,
     /// `None` before the first step.
     step: Option<Step>,
 }
@@ -33,20 +34,28 @@ struct Step {
 impl Reporter {
     /// For a command.
     pub(crate) fn to_stderr() -> Reporter {
-        let is_terminal = std::io::stderr().is_terminal();
-        let interval = if is_terminal { TERMINAL_INTERVAL } else { FILE_INTERVAL };
+        let terminal =
+            terminal::is_shown().then(|| terminal::Progress::new("open", Unit::Bytes, 0));
         // An error means that nobody reads it any more.
         let write = |text: &str| drop(writeln!(std::io::stderr(), "{text}"));
-        Reporter { write, interval, step: None }
+        Reporter { write, terminal, step: None }
     }
 
     /// For a member that starts. Its standard error may be a log in JSON.
     pub fn to_log() -> Reporter {
-        Reporter { write: |text| tracing::info!("{text}"), interval: FILE_INTERVAL, step: None }
+        Reporter { write: |text| tracing::info!("{text}"), terminal: None, step: None }
     }
 
     pub fn report(&mut self, progress: Progress) {
-        if let Some(text) = self.line(progress, Instant::now()) {
+        let is_new_step = self.step.as_ref().is_none_or(|step| step.name != progress.step);
+        let text = self.line(progress, Instant::now());
+
+        if let Some(terminal) = &self.terminal {
+            if is_new_step {
+                terminal.begin(progress.step, Unit::Bytes, progress.total_bytes);
+            }
+            terminal.set(progress.done_bytes, progress.total_bytes);
+        } else if let Some(text) = text {
             (self.write)(&text);
         }
     }
@@ -57,7 +66,7 @@ impl Reporter {
             self.step = Some(Step { name: progress.step, begun: now, last: now });
             return None;
         };
-        if now - step.last < self.interval {
+        if now - step.last < FILE_INTERVAL {
             return None;
         }
         step.last = now;

@@ -198,3 +198,21 @@ fn sizes_include_the_history_since_the_last_compaction() {
         expect("du", "7 B 1 keys a/ 4 B 1 keys b/ 11 B 2 keys total");
     }
 }
+
+#[test]
+fn du_names_the_largest_tenants_after_its_own_keys() {
+    let member = Member::each().next().expect("a member of MetaStore");
+    member.run("put a 1");
+    let alone = member.run("du");
+    for (name, bytes) in [("blog", 1000), ("shop", 90_000)] {
+        member.run(&format!("keyspace create {name}"));
+        member.run_with(&format!("--keyspace {name} put a"), &"x".repeat(bytes));
+    }
+
+    let text = member.run("du");
+    assert!(text.starts_with(&format!("{alone}Tenants take another 9")), "{text}");
+    assert!(text.contains("The largest: shop (9") && text.contains(", blog ("), "{text}");
+    for line in ["du a", "du --keyspace blog", "du -w json"] {
+        assert!(!member.run(line).contains("shop"), "{line}");
+    }
+}

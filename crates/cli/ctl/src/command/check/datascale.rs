@@ -7,7 +7,7 @@ use std::time::Instant;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::{Progress, Text, print_json, print_line};
+use ctl_core::output::{Progress, Text, Unit, print_json, print_line};
 use metastore_client::Client;
 use serde_json::json;
 
@@ -80,7 +80,7 @@ async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
 
 async fn write(run: &Run<'_>, load: Load) -> Result<Answers, Failure> {
     let begun = Arc::new(AtomicU32::new(0));
-    let progress = Arc::new(Progress::new(load.amount.into()));
+    let progress = Arc::new(Progress::new("write", Unit::Items("keys"), load.amount.into()));
     let write_some = |client: Client| {
         let (prefix, begun, progress) = (run.prefix.to_owned(), begun.clone(), progress.clone());
         async move {

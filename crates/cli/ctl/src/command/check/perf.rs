@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::{Progress, Text, print_json};
+use ctl_core::output::{Progress, Text, Unit, print_json};
 use metastore_client::Client;
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
@@ -50,7 +50,8 @@ impl Perf {
 async fn measure(run: &Run<'_>, load: Load) -> Result<(Answers, Duration), Failure> {
     let (clients, prefix) = (run.clients(load.clients).await?, run.prefix);
     let started = Instant::now();
-    let progress = Arc::new(Progress::new(u64::from(load.amount) * DURATION.as_secs()));
+    let total = u64::from(load.amount) * DURATION.as_secs();
+    let progress = Arc::new(Progress::new("write", Unit::Items("keys"), total));
     let write = |client| write(client, prefix.to_owned(), load, started, Arc::clone(&progress));
     let answers = send_all(clients, write).await?;
     Ok((answers, started.elapsed()))
