@@ -35,6 +35,8 @@ struct Data {
     fails_at: Option<i64>,
     /// The next transactions that exceed a rate limit.
     rejections: u32,
+    /// The calls of `range`, `list` and `watch` so far.
+    reads: usize,
 }
 
 fn put(key: &str, value: &str, lease: i64) -> Event {
@@ -136,6 +138,7 @@ impl Store for Model {
     }
 
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, String> {
+        self.data().reads += 1;
         let data = self.data();
         let kvs = data.range(&request)?;
         Ok(pb::RangeResponse {
@@ -147,6 +150,7 @@ impl Store for Model {
     }
 
     fn list(&self, keys: &Selection, revision: i64, _: bool) -> Listed<'_, String> {
+        self.data().reads += 1;
         match self.data().range(&pb::RangeRequest { revision, ..keys.range() }) {
             Ok(kvs) => stream::iter(kvs).map(Ok).boxed(),
             Err(error) => stream::iter([Err(error)]).boxed(),
@@ -157,6 +161,7 @@ impl Store for Model {
         &self,
         request: pb::WatchCreateRequest,
     ) -> BoxStream<'_, Result<pb::WatchResponse, String>> {
+        self.data().reads += 1;
         let data = self.data();
         let progress = pb::WatchResponse { header: data.header(), ..Default::default() };
         let mut responses = vec![pb::WatchResponse { created: true, ..progress.clone() }];

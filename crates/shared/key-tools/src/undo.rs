@@ -6,24 +6,32 @@
 //!
 //! The keys are in memory, and their values only part by part. A key that has its earlier state needs no step, so a second run
 //! finds only what the first has left.
+//!
+//! A key that was changed again is left alone, unless it has a value and a lease that the revisions
+//! gave it. So changes can be undone one after the other, from the newest to the oldest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
+use std::hash::BuildHasher as _;
 
 use bytes::Bytes;
-use metastore_proto::mvccpb::Event;
+use futures_util::{StreamExt as _, stream};
 use metastore_proto::mvccpb::event::EventType;
+use metastore_proto::mvccpb::{Event, KeyValue};
 
+use crate::differences::Pairs;
 use crate::history::Replay;
 use crate::readable::{Readable, count};
 use crate::restore::{self, Kind, Restore, Step};
-use crate::store::{Selection, Store};
+use crate::store::{Listed, Selection, Store};
 
 /// A group is read as one range if that has at most twice its keys, and so many more. Otherwise it is split.
 const GROUP_SLACK_KEYS: usize = 100;
 
 /// The memory for a key besides its bytes, in a map whose nodes are half full and in its group.
 const KEY_OVERHEAD_BYTES: usize = 4 * size_of::<Target>();
+/// The memory for a hash, in a table that is growing.
+const HASH_BYTES: usize = 4 * size_of::<u64>();
 
 #[derive(Clone, Debug)]
 pub struct Undo {
@@ -44,20 +52,34 @@ pub struct Revisions {
 }
 
 /// A key that the revisions have changed.
-#[derive(Clone)]
 struct Target {
     key: Bytes,
+    /// The revision of its last change among them.
+    revision: i64,
+    /// That change has deleted the key, and no later one has done so again.
+    is_last_deletion: bool,
+    /// The state to restore, if that is newer than the earlier revision of the group.
+    earlier: Option<Box<KeyValue>>,
+}
+
+struct Group {
+    /// They are sorted and not empty, and lie in one readable range.
+    targets: Vec<Target>,
     /// A revision that has the state to restore.
     earlier_revision: i64,
-    /// What the change has left: 0 after a deletion. `None` if the key was deleted later.
-    mod_revision: Option<i64>,
 }
+
+/// The puts of the revisions, as hashes of key, value and lease.
+#[derive(Default)]
+struct Puts(HashSet<u64>);
 
 pub struct Plan<'a, S: Store> {
     store: &'a S,
     undo: Undo,
-    /// The next one is the last. Each is sorted and not empty, lies in one readable range, and has one earlier revision.
-    groups: Vec<Vec<Target>>,
+    puts: Puts,
+    keys_count: usize,
+    /// The next one is the last.
+    groups: Vec<Group>,
     open: Option<OpenGroup<'a, S>>,
 }
 
@@ -76,40 +98,60 @@ impl Undo {
         let any = Selection::Key(self.keys.first.range().key);
         // A replay would wait for a future revision, and a read rejects it.
         count(store, &any, self.revisions.last.max(self.preview_revision)).await?;
-        let mut groups = self.groups(store, &self.keys.first, &mut charge).await?;
+
+        let mut puts = Puts::default();
+        let mut groups = Vec::new();
+        groups.extend(self.group(store, &self.keys.first, &mut puts, &mut charge).await?);
         for keys in &self.keys.others {
-            groups.extend(self.groups(store, keys, &mut charge).await?);
+            groups.extend(self.group(store, keys, &mut puts, &mut charge).await?);
         }
+
         // This fails if a compaction has ended a replay early.
         count(store, &any, self.revisions.before()).await?;
         groups.reverse();
-        Ok(Plan { store, undo: self, groups, open: None })
+        let keys_count = groups.iter().map(|group| group.targets.len()).sum();
+        Ok(Plan { store, undo: self, puts, keys_count, groups, open: None })
     }
 
-    async fn groups<S: Store>(
+    /// `None` if the revisions have changed none of these keys.
+    async fn group<S: Store>(
         &self,
         store: &S,
         keys: &Selection,
+        puts: &mut Puts,
         charge: &mut (impl FnMut(usize) -> Result<(), S::Error> + Send),
-    ) -> Result<Vec<Vec<Target>>, S::Error> {
+    ) -> Result<Option<Group>, S::Error> {
         let Revisions { first, last } = self.revisions;
         let mut targets = BTreeMap::<Bytes, Target>::new();
         let add = |event: Event| {
-            let target = self.target(event);
-            let bytes = target.key.len() + KEY_OVERHEAD_BYTES;
+            let is_put = event.r#type() == EventType::Put;
+            let kv = event.kv.unwrap_or_default();
+            if is_put && puts.insert(&kv) {
+                charge(HASH_BYTES)?;
+            }
+
+            let target = Target {
+                // A part of the response would keep all of it in memory.
+                key: Bytes::copy_from_slice(&kv.key),
+                revision: kv.mod_revision,
+                is_last_deletion: !is_put,
+                earlier: None,
+            };
             match targets.insert(target.key.clone(), target) {
                 Some(_) => Ok(()),
-                None => charge(bytes),
+                None => charge(kv.key.len() + KEY_OVERHEAD_BYTES),
             }
         };
         Replay { keys, first, last, only_deletions: self.only_deletions }.run(store, add).await?;
         let mut targets: Vec<Target> = targets.into_values().collect();
+        let Some(oldest) = targets.iter().map(|it| it.revision).min() else { return Ok(None) };
+        let keys = &range_of(&targets);
+
         // A key that was created and deleted again looks unchanged, so only the history shows it.
-        if targets.iter().any(|it| it.mod_revision == Some(0)) {
-            let keys = &range_of(&targets);
+        if targets.iter().any(|it| it.is_last_deletion) {
             let mark = |event: Event| {
                 if let Some(index) = position(&targets, &event.kv.unwrap_or_default().key) {
-                    targets[index].mod_revision = None;
+                    targets[index].is_last_deletion = false;
                 }
                 Ok(())
             };
@@ -117,49 +159,85 @@ impl Undo {
                 Replay { keys, first: last + 1, last: self.preview_revision, only_deletions: true };
             later.run(store, mark).await?;
         }
-        let groups = targets.chunk_by(|a, b| a.earlier_revision == b.earlier_revision);
-        Ok(groups.map(<[Target]>::to_vec).collect())
+        if !self.only_deletions {
+            return Ok(Some(Group { targets, earlier_revision: self.revisions.before() }));
+        }
+
+        // The puts between the deletions are not undone. Their values stay in memory, because no
+        // single revision has them all.
+        let keep = |event: Event| {
+            let kv = event.kv.unwrap_or_default();
+            match position(&targets, &kv.key).map(|index| &mut targets[index]) {
+                Some(target) if kv.mod_revision < target.revision => charge(target.set_earlier(kv)),
+                _ => Ok(()),
+            }
+        };
+        let between = Replay { keys, first: oldest, last: last - 1, only_deletions: false };
+        between.run(store, keep).await?;
+        Ok(Some(Group { targets, earlier_revision: oldest - 1 }))
+    }
+}
+
+impl Target {
+    /// Returns by how many bytes the target has grown. The last event before a deletion is a put.
+    fn set_earlier(&mut self, kv: KeyValue) -> usize {
+        let bytes = |kv: &KeyValue| size_of::<KeyValue>() + kv.value.len();
+        let growth = bytes(&kv).saturating_sub(self.earlier.as_deref().map_or(0, bytes));
+
+        let value = Bytes::copy_from_slice(&kv.value);
+        self.earlier = Some(Box::new(KeyValue { key: self.key.clone(), value, ..kv }));
+        growth
+    }
+}
+
+impl Puts {
+    /// Returns whether the put is new.
+    fn insert(&mut self, kv: &KeyValue) -> bool {
+        self.0.insert(self.hash(kv))
     }
 
-    fn target(&self, event: Event) -> Target {
-        let is_put = event.r#type() == EventType::Put;
-        let kv = event.kv.unwrap_or_default();
-        Target {
-            // A part of the response would keep all of it in memory.
-            key: Bytes::copy_from_slice(&kv.key),
-            // The puts between the deletions are not undone.
-            earlier_revision: if self.only_deletions {
-                kv.mod_revision - 1
-            } else {
-                self.revisions.before()
-            },
-            mod_revision: Some(if is_put { kv.mod_revision } else { 0 }),
-        }
+    fn contains(&self, kv: &KeyValue) -> bool {
+        self.0.contains(&self.hash(kv))
+    }
+
+    /// The hasher has a random key, so no client can choose a value that collides.
+    fn hash(&self, kv: &KeyValue) -> u64 {
+        self.0.hasher().hash_one((&kv.key, &kv.value, kv.lease))
     }
 }
 
 impl<S: Store> Plan<'_, S> {
+    /// How many keys the revisions have changed, including the keys that need no step.
+    pub fn keys_count(&self) -> usize {
+        self.keys_count
+    }
+
     /// The next steps, in the order of their keys. There may be none before the end.
     pub async fn next(&mut self) -> Result<Option<Vec<Step>>, S::Error> {
         if let Some(OpenGroup { targets, plan }) = &mut self.open {
             let steps = plan.next().await?;
             if let Some(steps) = steps {
-                return Ok(Some(steps.into_iter().filter_map(|it| narrow(targets, it)).collect()));
+                let steps = steps.into_iter().filter_map(|it| narrow(targets, &self.puts, it));
+                return Ok(Some(steps.collect()));
             }
         }
         self.open = None;
-        let Some(mut targets) = self.groups.pop() else { return Ok(None) };
+        let Some(Group { mut targets, earlier_revision }) = self.groups.pop() else {
+            return Ok(None);
+        };
         let Undo { preview_revision, allows_permanent, .. } = self.undo;
-        let (store, keys, revision) = (self.store, range_of(&targets), targets[0].earlier_revision);
+        let store = self.store;
+        let keys = range_of(&targets);
         let keys_max = 2 * targets.len() + GROUP_SLACK_KEYS;
         let is_sparse = targets.len() > 1
-            && (count(store, &keys, revision).await? > keys_max
+            && (count(store, &keys, earlier_revision).await? > keys_max
                 || count(store, &keys, preview_revision).await? > keys_max);
         if is_sparse {
             let second = targets.split_off(targets.len() / 2);
-            self.groups.extend([second, targets]);
+            self.groups
+                .extend([second, targets].map(|targets| Group { targets, earlier_revision }));
         } else {
-            let earlier = store.list(&keys, revision, true);
+            let earlier = earlier_state(store.list(&keys, earlier_revision, true), &mut targets);
             let plan = Restore { keys, preview_revision, allows_permanent }.plan(store, earlier);
             self.open = Some(OpenGroup { targets, plan });
         }
@@ -167,12 +245,23 @@ impl<S: Store> Plan<'_, S> {
     }
 }
 
+/// The listed keys, with the newer states that the targets hold.
+fn earlier_state<'a, E: Send + 'a>(listed: Listed<'a, E>, targets: &mut [Target]) -> Listed<'a, E> {
+    let newer: Vec<_> = targets.iter_mut().filter_map(|it| it.earlier.take()).collect();
+    let pairs = Pairs::new(listed, stream::iter(newer).map(|kv| Ok(*kv)).boxed());
+
+    let merged = stream::try_unfold(pairs, |mut pairs| async move {
+        let kv = pairs.next().await?.and_then(|pair| pair.new.or(pair.old));
+        Ok(kv.map(|kv| (kv, pairs)))
+    });
+    merged.boxed()
+}
+
 /// What an undo makes of the step of a restore.
-fn narrow(targets: &[Target], step: Step) -> Option<Step> {
+fn narrow(targets: &[Target], puts: &Puts, step: Step) -> Option<Step> {
     let target = &targets[position(targets, &step.key)?];
-    let (mod_revision, lease) =
-        step.current.as_ref().map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
-    Some(match target.mod_revision == Some(mod_revision) {
+    let lease = step.current.as_ref().map_or(0, |kv| kv.lease);
+    Some(match step.current.as_ref().map_or(target.is_last_deletion, |kv| puts.contains(kv)) {
         true => step,
         false => Step { kind: Kind::Keep, lease, loses_lease: false, ..step },
     })

@@ -72,6 +72,86 @@ async fn an_undo_of_deletions_keeps_the_puts_between_them() {
 }
 
 #[tokio::test]
+async fn the_reads_for_an_undo_of_deletions_do_not_grow_with_their_number() {
+    let mut reads = Vec::new();
+    for count in [10, 500] {
+        let model = Model::default();
+        model.data().commit(numbered("a/", count).step_by(2).map(|key| put(&key, "v", 0)));
+        // Every second key exists for only one revision.
+        for (index, key) in numbered("a/", count).enumerate() {
+            if index % 2 == 1 {
+                model.data().commit([put(&key, "v", 0)]);
+            }
+            model.data().commit([delete(&key)]);
+        }
+
+        let revisions = format!("3-{}", model.data().revision());
+        let steps = plan(&model, &revisions, true).await.expect("it is stored");
+        assert_eq!(writes(&steps).len(), count);
+        reads.push(model.data().reads);
+    }
+    assert_eq!(reads, [8, 8]);
+}
+
+#[tokio::test]
+async fn in_every_short_history_a_deleted_key_gets_its_last_value() {
+    const CHANGES: u32 = 6;
+    for history in 0..4_u32.pow(CHANGES) {
+        let model = Model::default();
+        model.data().commit([put("a", "old", 0), put("b", "old", 0)]);
+        let mut values = ["old", "old"].map(str::to_owned);
+        for index in 0..CHANGES {
+            let choice = (history >> (2 * index)) as usize;
+            let key = ["a", "b"][choice & 1];
+            if choice & 2 == 0 && model.contents().contains(key) {
+                model.data().commit([delete(key)]);
+            } else {
+                values[choice & 1] = index.to_string();
+                model.data().commit([put(key, &index.to_string(), 0)]);
+            }
+        }
+
+        let steps = plan(&model, "3-8", true).await.expect("it is stored");
+        assert_eq!(model.write(&writes(&steps)).await.1, Ok(()));
+        assert_eq!(model.contents(), format!("a={}@0 b={}@0", values[0], values[1]), "{history}");
+    }
+}
+
+#[tokio::test]
+async fn changes_are_undone_one_after_the_other() {
+    for (undos, expected) in [
+        ("5 4 3", "a=2@0"),
+        ("5 4 3 2", ""),
+        ("5 4 3-4", "a=2@0"),
+        ("5 4-5", "a=3@0"),
+        ("5 4 7", "a=4@0"),
+        ("5 3", "a=4@0"),
+        ("4", ""),
+    ] {
+        let model = Model::default();
+        for event in [put("a", "2", 0), put("a", "3", 0), put("a", "4", 0), delete("a")] {
+            model.data().commit([event]);
+        }
+
+        for revisions in undos.split(' ') {
+            let steps = plan(&model, revisions, false).await.expect("it is stored");
+            assert_eq!(model.write(&writes(&steps)).await.1, Ok(()));
+        }
+        assert_eq!(model.contents(), expected, "{undos}");
+    }
+}
+
+#[tokio::test]
+async fn the_same_value_with_another_lease_or_of_another_key_is_a_later_change() {
+    let model = Model::default();
+    model.data().commit([put("a", "1", 1), put("b", "2", 0), put("c", "3", 0)]);
+    model.data().commit([put("a", "1", 2), put("b", "3", 0), put("c", "2", 0)]);
+
+    let steps = plan(&model, "2", false).await.expect("it is stored");
+    assert_eq!(steps.iter().map(|it| it.kind).collect::<Vec<_>>(), [Kind::Keep; 3]);
+}
+
+#[tokio::test]
 async fn a_second_undo_of_scattered_keys_does_only_what_an_interrupted_one_has_left() {
     let model = Model::default();
     model.data().commit(numbered("a/", 1000).map(|key| put(&key, "v", 0)));

@@ -262,6 +262,30 @@ fn undo_takes_back_one_change_within_the_rights_of_the_user() {
 }
 
 #[test]
+fn undo_goes_back_step_by_step_and_fails_if_it_can_do_nothing() {
+    for member in Member::each() {
+        for line in ["put a 2", "put a 3", "put a 4", "put 2030/b 5"] {
+            member.run(line);
+        }
+
+        for (line, end) in [
+            ("undo 3", "Error: nothing was undone, because of later changes\n"),
+            ("undo 3 --dry-run", "because of a later change: 1 key.\n"),
+            ("undo 3 4", "Error: no key with the prefix \"4\" was changed in 3\n"),
+            ("undo 4", "Restored 1 key.\n"),
+            ("undo 3", "Restored 1 key.\n"),
+            ("undo 3-4", "0 to change, 0 to delete.\n"),
+            ("undo 5 2030", "Restored 1 key.\n"),
+            ("undo 5 2030", "0 to change, 0 to delete.\n"),
+        ] {
+            let text = member.run(&format!("{line} --yes"));
+            assert!(text.ends_with(end), "{line}: {text}");
+        }
+        assert_eq!(member.run("get 0 z"), "a\n2\n");
+    }
+}
+
+#[test]
 fn a_key_from_the_file_of_another_tenant_needs_consent() {
     let member = Member::each().next().expect("a member of MetaStore");
     let file = member.server.folder().join("shop.db").display().to_string();
