@@ -30,7 +30,7 @@ peer-transport-security:
 listen-metrics-urls: http://10.0.0.1:2381
 
 # 8 GiB of data. The memory of the machine must be larger: see docs/operations/sizing.md.
-quota-backend-bytes: 8589934592
+quota-backend-bytes: 8GiB
 auto-compaction-retention: 8h
 
 # One user must not use up what all need.

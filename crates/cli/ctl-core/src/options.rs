@@ -82,10 +82,10 @@ pub struct Options {
     #[arg(long, value_parser = duration::parse, default_value = "6s")]
     pub keepalive_timeout: Duration,
     /// The size limit of a request in bytes; 0 means 2 MiB.
-    #[arg(long, value_parser = integer, default_value = "0")]
+    #[arg(long, value_parser = bytes, default_value = "0")]
     pub max_request_bytes: i64,
     /// The size limit of an answer in bytes; 0 means 2 GiB.
-    #[arg(long, value_parser = integer, default_value = "0")]
+    #[arg(long, value_parser = bytes, default_value = "0")]
     pub max_recv_bytes: i64,
     /// The saved options to use: see `use`.
     #[arg(long)]
@@ -147,6 +147,19 @@ pub fn integer(text: &str) -> Result<i64, String> {
     let number = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter().find_map(in_radix);
     let number = number.unwrap_or_else(|| text.parse());
     number.map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
+}
+
+/// Parses a number of bytes, or a size with a unit.
+pub fn bytes(text: &str) -> Result<i64, String> {
+    integer(text).or_else(|error| {
+        let size = conventions::parse_size(text).ok().and_then(|size| size.try_into().ok());
+        size.ok_or(format!("{error}: {}", conventions::EXPECTED_SIZE))
+    })
+}
+
+/// Parses a number of seconds, or a duration. The error has the text of etcdctl.
+pub fn seconds(text: &str) -> Result<i64, String> {
+    integer(text).or_else(|error| duration::parse_count(text, Duration::from_secs(1)).ok_or(error))
 }
 
 /// Parses the id of a lease, with the error text of etcdctl.

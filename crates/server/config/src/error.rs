@@ -12,6 +12,7 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use super::duration::GoDuration;
+use crate::duration::EXPECTED;
 use crate::flags::cipher_suites::TLS12_SUITES;
 use crate::flags::urls::{NotBindable, UrlError};
 use crate::flags::value::ValueError;
@@ -72,6 +73,11 @@ pub enum InvalidConfig {
     KeyType { key: String, wanted: &'static str },
     #[error("key {key} of the configuration file")]
     KeyValue { key: String, source: ValueError },
+    #[error(
+        "`{key}: {number}` in the configuration file means {number} nanoseconds, and would delete \
+         files at once; add a unit, as in `{key}: {number}d`, `{number}h` or `{number}s`"
+    )]
+    NoUnit { key: &'static str, number: i64 },
     #[error("{key}")]
     RepeatedKey { key: RepeatedKey, source: Box<InvalidConfig> },
     #[error("--region={0:?} must be {REGION_NAME_RULE}")]
@@ -168,7 +174,7 @@ pub enum InvalidConfig {
     DiscoveryEndpoint { source: UrlError },
     #[error("unknown auto-compaction-mode {0:?}")]
     CompactionMode(String),
-    #[error("error parsing CompactionRetention: time: invalid duration {0:?}")]
+    #[error("error parsing CompactionRetention: time: invalid duration {0:?}: {EXPECTED}")]
     CompactionRetention(String),
     #[error("--compact-hash-check-time must be >0 (set to {0})")]
     CompactHashCheckTime(GoDuration),
@@ -185,7 +191,9 @@ pub enum InvalidConfig {
     LogRotationOutput,
     #[error("improperly formatted log rotation config")]
     LogRotation(#[source] serde_json::Error),
-    #[error("--{0} must be at least 1ms; in a file, a number without a unit means nanoseconds")]
+    #[error(
+        "--{0} must be at least 1ms; in a file, a number without a unit means nanoseconds, so write 90s or 30d"
+    )]
     NoTime(&'static str),
     #[error("--auth-token")]
     AuthToken(#[source] TokenSettingsError),

@@ -17,6 +17,7 @@ pub(crate) mod gates;
 pub mod help;
 pub(crate) mod log_levels;
 mod table;
+mod unit;
 pub(crate) mod urls;
 pub(crate) mod value;
 

@@ -30,6 +30,8 @@ pub enum Notice {
     Ignored { setting: String, why: String },
     /// A value that etcd accepts has been replaced by another.
     Adjusted { flag: &'static str, used: String },
+    /// A duration whose unit was probably forgotten.
+    TinyDuration { flag: &'static str, used: String },
     /// A removed flag that has no effect.
     NoEffect { flag: &'static str, instead: &'static str },
     /// A flag that has a new name, which was set.
@@ -84,6 +86,7 @@ impl Notice {
             Notice::Adjusted { flag, used } => {
                 warn!(flag = format!("--{flag}"), %used, "another value is used for this setting");
             }
+            Notice::TinyDuration { flag, used } => log_tiny_duration(flag, used),
             Notice::NoEffect { flag, instead } => {
                 warn!(flag = format!("--{flag}"), %instead, "setting has no effect");
             }
@@ -124,6 +127,14 @@ impl Notice {
             Notice::Journal => warn!("systemd/journal is written through stderr"),
         }
     }
+}
+
+fn log_tiny_duration(flag: &str, used: &str) {
+    warn!(
+        flag = format!("--{flag}"),
+        %used,
+        "this duration is very short; in a file, a plain number means nanoseconds, so write 90s or 30d"
+    );
 }
 
 fn log_suites(ignored: &[String], keeps_tls12: bool) {

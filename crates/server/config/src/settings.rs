@@ -14,8 +14,9 @@
 //! If its value is invalid, it is ignored with a warning.
 
 pub(crate) mod numbers;
+mod tiny_durations;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use super::duration::GoDuration;
@@ -53,6 +54,8 @@ pub struct Settings {
     sources: BTreeMap<&'static str, Source>,
     /// The variable or key of each lenient setting.
     lenient: BTreeMap<&'static str, String>,
+    /// The durations that the file gives as plain numbers.
+    pub(super) without_unit: BTreeSet<&'static str>,
     notices: Vec<Notice>,
     image: Option<Image>,
     /// The directory in use. It is not among `values`, where a reload would take it for a change of the file.
@@ -136,6 +139,7 @@ impl Settings {
         for flag in RETIRED {
             self.check_support(flag)?;
         }
+        tiny_durations::check(&mut self)?;
         Ok(self)
     }
 

@@ -1,8 +1,8 @@
 //! Durations in Go's format: `1h2m3.5s`, `300ms`, `0`.
 //!
 //! Flags, scripts and unit files that were written for etcd contain them. The accepted format is
-//! exactly Go's: a sign, then numbers with units in any order; only `0` needs no unit. The result is
-//! in signed nanoseconds, as in a YAML file.
+//! Go's: a sign, then numbers with units in any order; only `0` needs no unit. We add the unit `d`
+//! for 24 hours. The result is in signed nanoseconds, as in a YAML file.
 //!
 //! ```text
 //!   1h2m     →  3_720_000_000_000
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub struct GoDuration(pub i64);
 
 /// `ms` comes before `m`, which is its prefix.
-const UNITS: [(&str, u64); 8] = [
+const UNITS: [(&str, u64); 9] = [
     ("ns", 1),
     ("us", 1_000),
     ("\u{b5}s", 1_000),
@@ -27,12 +27,23 @@ const UNITS: [(&str, u64); 8] = [
     ("s", 1_000_000_000),
     ("m", 60 * 1_000_000_000),
     ("h", 3600 * 1_000_000_000),
+    ("d", 24 * 3600 * 1_000_000_000),
 ];
 
-/// Parses a duration without a sign. The error has Go's text.
+/// The end of every error about a duration.
+pub const EXPECTED: &str = "expected a duration such as 500ms, 90s, 12h or 30d";
+
+/// Parses a duration without a sign. The error begins with Go's text.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let nanos = parse_nanos(text).filter(|nanos| *nanos <= Duration::MAX.as_nanos());
-    nanos.map(Duration::from_nanos_u128).ok_or_else(|| format!("time: invalid duration {text:?}"))
+    let invalid = || format!("time: invalid duration {text:?}: {EXPECTED}");
+    nanos.map(Duration::from_nanos_u128).ok_or_else(invalid)
+}
+
+/// Parses a duration for a setting that counts seconds or milliseconds. It is rounded up, because 0
+/// often has a meaning of its own.
+pub fn parse_count(text: &str, unit: Duration) -> Option<i64> {
+    i64::try_from(parse_nanos(text)?.div_ceil(unit.as_nanos())).ok()
 }
 
 /// Prints a duration as Go does.
@@ -145,7 +156,7 @@ mod tests {
         }
         assert_eq!(parse("9999999h"), Ok(Duration::from_secs(9_999_999 * 3600)));
         for text in ["", "5", "s", "5x", "-5s", "1..5s", "99999999999999999999h"] {
-            assert_eq!(parse(text), Err(format!("time: invalid duration {text:?}")));
+            assert_eq!(parse(text), Err(format!("time: invalid duration {text:?}: {EXPECTED}")));
         }
     }
 
@@ -163,6 +174,8 @@ mod tests {
             ("-0", 0, "0s"),
             ("0s", 0, "0s"),
             ("5s", 5_000_000_000, "5s"),
+            ("30d", 2_592_000_000_000_000, "720h0m0s"),
+            ("0.5d1h", 46_800_000_000_000, "13h0m0s"),
             ("2h", 7_200_000_000_000, "2h0m0s"),
             ("1h2m3s4ms", 3_723_004_000_000, "1h2m3.004s"),
             ("4ms3s", 3_004_000_000, "3.004s"),

@@ -5,6 +5,7 @@ pub mod dns;
 pub mod duration;
 mod hash;
 mod prefix;
+pub mod progress;
 pub mod read_only;
 pub mod signals;
 mod size;
@@ -14,7 +15,7 @@ pub mod text_file;
 
 pub use hash::{sha1, sha256};
 pub use prefix::prefix_end;
-pub use size::size;
+pub use size::{EXPECTED_SIZE, parse_size, size};
 pub use table::Table;
 
 /// Above this share of the memory that the data may use, the log and `explain` warn. It is low, because the remedy needs a restart of

@@ -1,10 +1,9 @@
 //! What to do after an error of a server.
 
 const NO_SPACE: &str = "The data has reached `--quota-backend-bytes`, or the disk or the memory is full: the log of the member \
-                        says which. Add room, or delete keys and run `compaction` and `defrag`. Then run `alarm disarm`: \
+                        says which. Add room, or delete keys and run `compaction`. Then run `alarm disarm`: \
                         docs/operations/out-of-space.md";
-const CORRUPT: &str =
-    "A member has other data than the others. Start it with `--rebuild`: docs/repair.md";
+const CORRUPT: &str = "A member has other data than the others, or a migration has moved the data. `explain` says which: docs/repair.md";
 
 /// Parts of error texts, and what to do. The first that fits counts.
 const ADVICE: &[(&str, &str)] = &[
@@ -82,6 +81,7 @@ const ADVICE: &[(&str, &str)] = &[
         "The learner is behind, does not respond, or has other data. Run `explain --cluster`.",
     ),
     ("too many learner members", "Promote a learner first, or remove it: `member list`."),
+    ("bad TTL", "Write seconds, or a duration such as 5m, 12h or 30d."),
     ("member not found", "`member list` prints the ids."),
     (
         "requested lease not found",

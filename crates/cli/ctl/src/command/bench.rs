@@ -18,7 +18,7 @@ use super::load::{Cleanup, Run, report_errors};
 use connection::ClusterConnection;
 
 /// No server takes larger requests.
-const VALUE_BYTES_MAX: i64 = 1 << 30;
+const VALUE_BYTES_MAX: u32 = 1 << 30;
 
 /// Sends requests for a while, and prints how many were answered and how fast.
 #[derive(Args, Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct Bench {
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
     /// The size of a value.
-    #[arg(long, default_value = "256", value_parser = clap::value_parser!(u32).range(..=VALUE_BYTES_MAX))]
+    #[arg(long, default_value = "256", value_parser = parse_value_size)]
     value_bytes: u32,
     /// For `watch`: the watchers of each client's key, spread over all connections.
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u16).range(1..))]
@@ -94,4 +94,9 @@ impl Bench {
         answers.errors.extend(clients.finish().await.err());
         Ok(answers)
     }
+}
+
+fn parse_value_size(text: &str) -> Result<u32, &'static str> {
+    let bytes = u32::try_from(conventions::parse_size(text)?).ok();
+    bytes.filter(|it| *it <= VALUE_BYTES_MAX).ok_or("the maximum is 1GiB")
 }

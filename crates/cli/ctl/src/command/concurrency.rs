@@ -9,7 +9,7 @@ use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{bytes, text};
-use ctl_core::options::integer;
+use ctl_core::options::seconds;
 use ctl_core::output::Output;
 use metastore_client::Error;
 use metastore_client::concurrency::{Election, Mutex, Session};
@@ -24,9 +24,13 @@ pub(crate) struct Lock {
     /// The name of the lock, and a command with its arguments.
     #[arg(value_name = "NAME [COMMAND]")]
     arguments: Vec<OsString>,
-    /// After this many seconds without contact to the cluster, another one gets the lock.
-    #[arg(long, value_parser = integer, default_value = "10")]
+    /// After this many seconds, or a duration such as 5m, without contact to the cluster, another one gets the lock.
+    #[arg(long, value_parser = parse_ttl, default_value = "10")]
     ttl: i64,
+}
+
+fn parse_ttl(text: &str) -> Result<i64, String> {
+    seconds(text).map_err(|error| format!("{error}: {}", conventions::duration::EXPECTED))
 }
 
 impl Lock {

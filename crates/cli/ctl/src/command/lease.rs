@@ -6,7 +6,7 @@ use clap::Subcommand;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::exactly;
-use ctl_core::options::{integer, parse_lease_id};
+use ctl_core::options::{parse_lease_id, seconds};
 use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted};
 use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
@@ -79,7 +79,7 @@ fn id(arguments: Vec<String>, usage: &str) -> Result<i64, Failure> {
 
 async fn grant(context: &Context, arguments: Vec<String>) -> Result<(), Failure> {
     let [ttl] = exactly(arguments, "lease grant command needs TTL argument")?;
-    let ttl = integer(&ttl).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
+    let ttl = seconds(&ttl).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
     let (output, cluster) = (context.output()?, context.connect().await?);
     let answer = cluster.call(pb::LeaseGrantRequest { ttl, id: 0 }).await;
     let answer = answer

@@ -16,7 +16,7 @@ pub fn usage(program: Program) -> String {
          {name} -h | --help\n    Print every flag.\n\n  \
          {name} --config-file FILE\n    \
          Start a member with the settings of a YAML or JSON file; flags and variables are then\n    \
-         ignored. Durations in the file are nanoseconds.\n\n  \
+         ignored.\n\n  \
          {name} config check | config show [flags]\n    \
          Check the settings without a start, or print all of them with their sources.\n\n  \
          {name} preflight [flags]\n    \
@@ -27,7 +27,8 @@ pub fn usage(program: Program) -> String {
          A link `metastorectl` or `etcdctl` does the same.\n\n  \
          {name} check -h | dump-log -h | repair -h | defrag -h | lost-writes -h\n    \
          Look at the data directory of a member that does not run, save its data, or free space.\n\n\
-         A flag --max-txn-ops can also be set as ETCD_MAX_TXN_OPS or METASTORE_MAX_TXN_OPS.\n"
+         A flag --max-txn-ops can also be set as ETCD_MAX_TXN_OPS or METASTORE_MAX_TXN_OPS.\n\
+         Write a duration as 90s or 30d, and a size as 500MB or 8GiB.\n"
     )
 }
 

@@ -18,7 +18,7 @@ pub enum Kind {
     Uint,
     /// At most 32 bits.
     Uint32,
-    /// In Go's format; nanoseconds in a file.
+    /// In Go's format. A plain number in a file means nanoseconds.
     Duration,
     /// URLs separated by commas.
     Urls,
@@ -62,6 +62,9 @@ pub enum Value {
 pub enum ValueError {
     #[error("parse error")]
     Form,
+    /// The same with an example.
+    #[error("parse error: {0}")]
+    Expected(&'static str),
     #[error("value out of range")]
     Range,
     #[error("invalid value")]
@@ -75,6 +78,8 @@ pub enum ValueError {
     Gate(#[from] GateError),
 }
 
+const NO_DURATION: ValueError = ValueError::Expected(conventions::duration::EXPECTED);
+
 impl Kind {
     pub fn parse(self, text: &str) -> Result<Value, ValueError> {
         match self {
@@ -86,7 +91,7 @@ impl Kind {
                 number if u32::try_from(number).is_ok() => Ok(Value::Uint(number)),
                 _ => Err(ValueError::Range),
             },
-            Kind::Duration => GoDuration::parse(text).map(Value::Duration).ok_or(ValueError::Form),
+            Kind::Duration => GoDuration::parse(text).map(Value::Duration).ok_or(NO_DURATION),
             Kind::Urls => Ok(Value::Urls(Url::parse_list(text)?)),
             Kind::Texts | Kind::Sequence => Ok(Value::Texts(split_list(text))),
             Kind::Gates => Ok(Value::Gates(FeatureGates::parse(text)?)),

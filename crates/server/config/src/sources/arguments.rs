@@ -115,7 +115,7 @@ fn read_value<'a>(
         None if is_switch => "true",
         None => words.next().ok_or(UsageError::NoValue(flag.name))?,
     };
-    let parsed = flag.kind.parse(text).map_err(|source| match flag.name {
+    let parsed = flag.parse(text).map_err(|source| match flag.name {
         "v2-deprecation" => ValueError::NamedChoice(text.to_owned()),
         _ => source,
     });
@@ -196,7 +196,7 @@ mod tests {
             ("--pre-vote=maybe", "invalid boolean value \"maybe\" for -pre-vote: parse error"),
             (
                 "--grpc-keepalive-interval 5",
-                "invalid value \"5\" for flag -grpc-keepalive-interval: parse error",
+                "invalid value \"5\" for flag -grpc-keepalive-interval: parse error: expected a duration such as 500ms, 90s, 12h or 30d",
             ),
             (
                 "--v2-deprecation not-yet",

@@ -89,7 +89,7 @@ fn set(
     text: &str,
     given: &mut Settings,
 ) -> Result<(), InvalidConfig> {
-    let value = flag.kind.parse(text).map_err(|source| InvalidConfig::Variable {
+    let value = flag.parse(text).map_err(|source| InvalidConfig::Variable {
         variable: variable.to_owned(),
         value: text.to_owned(),
         source,

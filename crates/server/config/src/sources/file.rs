@@ -3,7 +3,7 @@
 //! ```yaml
 //! name: a                          # the name of a flag and a value of its type
 //! heartbeat-interval: 100          # milliseconds, as for the flag
-//! grpc-keepalive-interval: 7200000000000   # a duration in nanoseconds; "2h" is accepted as well
+//! grpc-keepalive-interval: 2h      # a plain number would be nanoseconds, as in etcd
 //! log-outputs: [stderr, /var/log/metastore.log]
 //! listen-client-urls: http://127.0.0.1:2379,unix:///run/metastore.sock
 //! client-transport-security: {cert-file: server.crt}   # --cert-file
@@ -204,6 +204,9 @@ fn read_key(
     if *node == Node::Null || matches!(flag.kind, Kind::Choice(_)) && node.text() == Some("") {
         return Ok(());
     }
+    if flag.kind == Kind::Duration && node.text().is_none() {
+        given.without_unit.insert(flag.name);
+    }
     let set = typed(flag, shown, node).map(|value| given.set(flag.name, value, Source::File));
     if is_lenient {
         given.tolerate(flag.name, shown, set);
@@ -213,19 +216,23 @@ fn read_key(
 }
 
 fn typed(flag: &Flag, key: &str, node: &Node) -> Result<Value, InvalidConfig> {
-    let parse = |text: &str| {
-        let parsed = flag.kind.parse(text);
-        parsed.map_err(|source| InvalidConfig::KeyValue { key: key.to_owned(), source })
-    };
+    let invalid = |source| InvalidConfig::KeyValue { key: key.to_owned(), source };
+    let parse = |text: &str| flag.parse(text).map_err(invalid);
     let wanted = |wanted| type_error(key, wanted);
     match (flag.kind, node, node.text()) {
         (Kind::Bool, ..) => node.bool().map(Value::Bool).ok_or_else(|| wanted("true or false")),
-        (Kind::Int | Kind::Uint | Kind::Uint32, ..) => {
-            parse(&node.whole_number().ok_or_else(|| wanted("a whole number"))?)
+        (Kind::Int | Kind::Uint | Kind::Uint32, _, text) => {
+            match (node.whole_number(), flag.unit()) {
+                (Some(digits), _) => parse(&digits),
+                (None, Some(unit)) => parse(text.ok_or_else(|| invalid(unit.error()))?),
+                (None, None) => Err(wanted("a whole number")),
+            }
         }
         (Kind::Duration, _, None) => {
             let nanos = node.whole_number().and_then(|digits| digits.parse().ok());
-            Ok(Value::Duration(GoDuration(nanos.ok_or_else(|| wanted("whole nanoseconds"))?)))
+            Ok(Value::Duration(GoDuration(
+                nanos.ok_or_else(|| wanted("whole nanoseconds, or a duration such as 90s"))?,
+            )))
         }
         (Kind::Sequence | Kind::Texts, Node::List(items), _) => {
             let items: Option<Vec<_>> =

@@ -222,10 +222,7 @@ fn a_value_of_another_type_is_refused() {
             "auto-compaction-retention: 1",
             "key auto-compaction-retention of the configuration file takes a text (put it in quotes)",
         ),
-        (
-            "heartbeat-interval: 10m",
-            "key heartbeat-interval of the configuration file takes a whole number",
-        ),
+        ("max-txn-ops: 10m", "key max-txn-ops of the configuration file takes a whole number"),
         (
             "snapshot-count: \"5\"",
             "key snapshot-count of the configuration file takes a whole number",
@@ -241,11 +238,11 @@ fn a_value_of_another_type_is_refused() {
         ("grpc-keepalive-interval: 10", ""),
         (
             "grpc-keepalive-interval: 1.5",
-            "key grpc-keepalive-interval of the configuration file takes whole nanoseconds",
+            "key grpc-keepalive-interval of the configuration file takes whole nanoseconds, or a duration such as 90s",
         ),
         (
             "grpc-keepalive-interval: 10q",
-            "key grpc-keepalive-interval of the configuration file: parse error",
+            "key grpc-keepalive-interval of the configuration file: parse error: expected a duration such as 500ms, 90s, 12h or 30d",
         ),
         (
             "initial-cluster-state: foo",
@@ -267,6 +264,78 @@ fn a_value_of_another_type_is_refused() {
         let outcome = load(&file(text).path).map(|_| ());
         let expected = if message.is_empty() { Ok(()) } else { Err(message.to_owned()) };
         assert_eq!(outcome, expected, "{text}");
+    }
+}
+
+#[test]
+fn a_value_with_a_unit_means_the_same_in_a_flag_and_in_a_file() {
+    for (name, with_unit, as_in_etcd) in [
+        ("quota-backend-bytes", "8GiB", "8589934592"),
+        ("quota-backend-bytes", "1.5 GB", "1500000000"),
+        ("quota-backend-bytes", "0x1B", "27"),
+        ("max-header-bytes", "32Ki", "32768"),
+        ("snapshot-bytes-per-second", "10MB", "10000000"),
+        ("heartbeat-interval", "50ms", "50"),
+        ("election-timeout", "2.5s", "2500"),
+        ("auth-token-ttl", "1d", "86400"),
+        ("auth-token-ttl", "10ms", "1"),
+        ("cert-expiry-warning", "30d", "720h"),
+        ("auto-compaction-retention", "2d", "48"),
+    ] {
+        let of_flag =
+            |value| Config::from_flags(&[&format!("--{name}={value}")]).expect(value).config;
+
+        assert_ne!(of_flag(as_in_etcd), loaded("").config, "{name}");
+        assert_eq!(of_flag(with_unit), of_flag(as_in_etcd), "{name}");
+        assert_eq!(loaded(&format!("{name}: {with_unit}")).config, of_flag(as_in_etcd), "{name}");
+    }
+}
+
+#[test]
+fn an_invalid_size_or_duration_is_rejected_with_an_example() {
+    for (text, part) in [
+        ("quota-backend-bytes: 8 gigs", "2GiB"),
+        ("quota-backend-bytes: 1.5", "2GiB"),
+        ("quota-backend-bytes: '1.5'", "2GiB"),
+        ("quota-backend-bytes: -1GiB", "2GiB"),
+        ("max-header-bytes: 4GiB", "out of range"),
+        ("election-timeout: 1GiB", "500ms"),
+        ("backup-keep-for: 30 days", "30d"),
+        ("backup-keep-for: '30'", "30d"),
+    ] {
+        let error = load(&file(text).path).expect_err(text);
+        assert!(error.contains(part), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_plain_number_that_would_delete_files_is_rejected_with_its_right_spelling() {
+    for line in [
+        "backup-keep-for: 30",
+        "backup-keep-for: 2592000",
+        "backup-interval: 86400000",
+        "audit-log-kept-for: 90",
+        "audit-log-file-age: 24",
+    ] {
+        let error = load(&file(&format!("audit-log-keep: 50\n{line}")).path).expect_err(line);
+        assert!(error.contains(&format!("`{line}d`")), "{error}");
+    }
+}
+
+#[test]
+fn another_tiny_duration_keeps_its_meaning_with_a_warning() {
+    for (flag, value, used) in [
+        ("grpc-keepalive-timeout", "20", "20ns"),
+        ("audit-log-file-age", "24", "24ns"),
+        ("backup-keep-for", "30ms", "30ms"),
+        ("backup-keep-for", "2592000000", "2.592s"),
+    ] {
+        let warning = Notice::TinyDuration { flag, used: used.to_owned() };
+        assert_eq!(notices(&format!("{flag}: {value}")), [warning]);
+    }
+
+    for text in ["backup-keep-for: 0", "backup-keep-for: 2s", "warning-apply-duration: 100000000"] {
+        assert_eq!(notices(text), [], "{text}");
     }
 }
 

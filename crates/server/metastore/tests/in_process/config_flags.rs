@@ -298,7 +298,7 @@ fn inconsistent_settings_exit_with_code_1_and_the_message_of_etcd() {
         ("--auto-compaction-mode foo", "unknown auto-compaction-mode \"foo\""),
         (
             "--auto-compaction-retention foo",
-            "error parsing CompactionRetention: time: invalid duration \"foo\"",
+            "error parsing CompactionRetention: time: invalid duration \"foo\": expected a duration such as 500ms, 90s, 12h or 30d",
         ),
         (
             "--enable-log-rotation",

@@ -5,9 +5,6 @@ use std::str::FromStr;
 use clap::Args;
 use metastore_proto::metastore::v1 as own_pb;
 
-/// The prefixes of the units of a size, from the first power of 1000 or 1024.
-const UNIT_PREFIXES: &str = "kmgt";
-
 // No documentation: it would replace that of the commands.
 #[derive(Args, Debug)]
 pub(crate) struct Settings {
@@ -62,51 +59,7 @@ fn parse_number<N: FromStr + Default>(text: &str) -> Result<N, N::Err> {
     if text.is_empty() { Ok(N::default()) } else { text.parse() }
 }
 
-/// Reads bytes, what [`conventions::size`] prints, and binary units. An empty value means 0.
+/// An empty value means 0.
 fn parse_size(text: &str) -> Result<u64, &'static str> {
-    const INVALID: &str = "expected a size such as 1000000, 500MB or 2GiB";
-    if text.is_empty() {
-        return Ok(0);
-    }
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit_bytes = unit_bytes(&text[number.len()..].to_lowercase()).ok_or(INVALID)?;
-    let number = number.trim_end();
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u64 = format!("{whole}{fraction}").parse().map_err(|_| INVALID)?;
-    let divisor = u32::try_from(fraction.len()).ok().and_then(|count| 10_u128.checked_pow(count));
-    // Rounded up, because 0 would remove the quota.
-    let bytes = (u128::from(digits) * u128::from(unit_bytes)).div_ceil(divisor.ok_or(INVALID)?);
-    u64::try_from(bytes).map_err(|_| "the size is too large")
-}
-
-fn unit_bytes(unit: &str) -> Option<u64> {
-    let mut letters = unit.strip_suffix('b').unwrap_or(unit).chars();
-    let Some(prefix) = letters.next() else { return Some(1) };
-    let (power, _) = (1..).zip(UNIT_PREFIXES.chars()).find(|(_, known)| *known == prefix)?;
-    match letters.as_str() {
-        "" => Some(1000_u64.pow(power)),
-        "i" => Some(1024_u64.pow(power)),
-        _ => None,
-    }
-}
-
-#[test]
-fn a_size_may_have_a_unit() {
-    for (text, bytes) in [
-        ("", 0),
-        ("0", 0),
-        ("4096", 4096),
-        ("9 B", 9),
-        ("20 kB", 20_000),
-        ("2.1 GB", 2_100_000_000),
-        ("500mb", 500_000_000),
-        ("2GiB", 2 << 30),
-        ("1.5Mi", 3 << 19),
-        ("0.1", 1),
-    ] {
-        assert_eq!(parse_size(text), Ok(bytes), "{text}");
-    }
-    for text in ["GB", "-1", "1.2.3", "1 XB", "1iB", "1ä", "1e3", ".", "99999999999TB"] {
-        assert!(parse_size(text).is_err(), "{text}");
-    }
+    if text.is_empty() { Ok(0) } else { conventions::parse_size(text) }
 }
