@@ -44,9 +44,10 @@ fn search(
     system: impl Fn(&str) -> io::Result<Vec<SocketAddr>>,
 ) -> io::Result<Vec<SocketAddr>> {
     system(host).or_else(|error| {
-        // glibc has tried the name itself and the first domain. Its error does not say whether it has tried the others.
+        // The error of glibc does not say which domains it has tried. It misses even the first one
+        // if the line is indented, or ends with CRLF.
         let names = config.in_search_domains(host);
-        names.iter().skip(1).find_map(|name| system(name).ok()).ok_or(error)
+        names.iter().find_map(|name| system(name).ok()).ok_or(error)
     })
 }
 
@@ -74,6 +75,14 @@ mod tests {
             assert_eq!(find(9), Some(vec![address(9)]), "the system prefers another source");
         }
         assert_eq!(from_hosts_file("c", &hosts, knowing("c", 1)), None);
+    }
+
+    #[test]
+    fn a_search_line_that_glibc_misreads_counts() {
+        for text in ["search good\r\n", "  search good other\n", "\tdomain good\r\n"] {
+            let found = search("a", &DnsConfig::parse(text, ""), knowing("a.good.", 1));
+            assert_eq!(found.expect(text), [address(1)]);
+        }
     }
 
     #[test]
