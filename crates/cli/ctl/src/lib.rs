@@ -23,7 +23,6 @@ mod complete;
 mod contexts;
 mod discovery;
 mod environment;
-mod findings;
 mod http;
 mod key_range;
 mod obstacle;

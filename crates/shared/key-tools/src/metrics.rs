@@ -22,6 +22,13 @@ impl Metrics {
         Metrics(series.collect())
     }
 
+    /// Adds a series whose labels need no escapes.
+    pub fn insert(&mut self, name: &str, labels: &[(&str, String)], value: f64) {
+        let labels: Vec<_> =
+            labels.iter().map(|(name, text)| format!("{name}=\"{text}\"")).collect();
+        self.0.insert(format!("{name}{{{}}}", labels.join(",")), value);
+    }
+
     /// What has changed since an earlier moment. Counters begin at 0 when a member starts again.
     pub fn since(&self, earlier: &Metrics) -> Metrics {
         let change = |(series, value): (&String, &f64)| {

@@ -1,20 +1,21 @@
 //! `explain` and `diagnose`: why requests are slow or fail, and a report for somebody who can help.
 
+mod survey;
+
 use std::path::PathBuf;
 
 use clap::Args;
 use conventions::duration;
 use ctl_core::cluster::Context;
-use ctl_core::failure::Failure;
+use ctl_core::failure::{Failure, advice};
 use ctl_core::join::join_all;
-use ctl_core::output::Text;
 use ctl_core::output::json::{self, Named};
-use key_tools::findings::Finding;
+use ctl_core::output::{Text, shown};
+use key_tools::findings::{self, Diagnosis, Finding, Survey, diagnose};
 use metastore_proto::etcdserverpb as pb;
 use serde_json::json;
 
 use super::clients::Busiest;
-use crate::findings::{Observed, Survey, find, notes, remedy};
 use crate::http;
 
 /// How long `explain` measures the clients.
@@ -36,45 +37,54 @@ pub(crate) struct Explain {
 impl Explain {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let context = &context.with_password_asked()?;
+        let Surveyed { survey, outcome } = take_survey(context, self.cluster).await?;
+        let Diagnosis { findings, notes } = diagnose(&survey);
         let mut text = Text::default();
+
         let error = self.error.join(" ");
-        let survey = take_survey(context, self.cluster).await?;
-        let advice = remedy(&error, survey.is_of_tenant());
+        let is_tenant = survey.endpoints.iter().any(|it| it.is_tenant);
+        let advice =
+            advice::in_keyspace(&error).filter(|_| is_tenant).or_else(|| advice::of(&error));
         if !error.is_empty() {
             let advice = advice.unwrap_or("This error is not known here. The members say:");
             text.line(format_args!("{error}\n  {advice}"));
         }
-        let found = find(&survey);
-        add_findings(&mut text, &found);
-        if found.is_empty() {
-            for member in &survey.observed {
-                let took = member.read.as_ref().map_or(std::time::Duration::ZERO, |took| *took);
-                let (endpoint, took) = (&member.endpoint, duration::text(took));
-                text.line(format_args!("{endpoint} has no problem: a read took {took}"));
-            }
+
+        add_findings(&mut text, &findings);
+        for member in survey.endpoints.iter().filter(|_| findings.is_empty()) {
+            let took = member.read.map(|took| format!(": a read took {}", duration::text(took)));
+            text.line(format_args!("{} has no problem{}", member.name, took.unwrap_or_default()));
         }
-        let notes = notes(&survey);
         add_findings(&mut text, &notes);
+
         let client = busiest_client(context, &survey).await.add(&mut text);
         let error = (!error.is_empty()).then(|| json!({"what": error, "advice": advice}));
         context.report(
             &text,
-            &json!({"error": error, "findings": as_json(&found), "notes": as_json(&notes), "busiest_client": client}),
-        )
+            &json!({"error": error, "findings": as_json(&findings), "notes": as_json(&notes), "busiest_client": client}),
+        )?;
+        outcome
     }
 }
 
 /// It follows the survey, whose own requests would count.
 async fn busiest_client(context: &Context, survey: &Survey) -> Busiest {
-    let voter = survey.observed.iter().find(|it| it.status.as_ref().is_ok_and(|it| !it.is_learner));
+    let voter =
+        survey.endpoints.iter().find(|it| it.status.as_ref().is_some_and(|it| !it.is_learner));
     let cluster = match voter {
-        Some(member) => context.connect_one(&member.endpoint).await.ok(),
+        Some(member) => context.connect_one(&member.name).await.ok(),
         None => None,
     };
     Busiest::measure(cluster.as_ref(), CLIENTS_INTERVAL).await
 }
 
-async fn take_survey(context: &Context, of_cluster: bool) -> Result<Survey, Failure> {
+struct Surveyed {
+    survey: Survey,
+    /// An error if `--cluster` got no list of the members, so that only the endpoints were asked.
+    outcome: Result<(), Failure>,
+}
+
+async fn take_survey(context: &Context, of_cluster: bool) -> Result<Surveyed, Failure> {
     let context = &context.with_password_asked()?;
     let endpoints = match context.endpoints(of_cluster).await {
         Err(failure) if failure.is_temporary() => {
@@ -82,20 +92,24 @@ async fn take_survey(context: &Context, of_cluster: bool) -> Result<Survey, Fail
         }
         endpoints => endpoints,
     };
+
     let survey =
-        Survey::take(context, endpoints.as_ref().unwrap_or(&context.options.endpoints)).await;
-    match endpoints {
+        survey::take(context, endpoints.as_ref().unwrap_or(&context.options.endpoints)).await;
+    let outcome = match endpoints {
+        Err(failure) if !survey.reports().any(findings::Report::has_answered) => {
+            return Err(failure);
+        }
         // A member that waits lists no others, but says why.
-        Err(failure) if !survey.has_waiting_member() => Err(failure),
-        _ => Ok(survey),
-    }
+        Err(failure) if !survey.reports().any(findings::Report::is_waiting) => Err(failure),
+        _ => Ok(()),
+    };
+
+    Ok(Surveyed { survey, outcome })
 }
 
 async fn endpoints_without_quorum(context: &Context) -> Option<Vec<String>> {
-    let (context, credentials) = context.without_login().ok()?;
-    let asks = context.options.endpoints.iter().map(async |endpoint| {
-        context.unchecked(endpoint).ok()?.region_status(credentials.clone()).await.ok()
-    });
+    let asks =
+        context.options.endpoints.iter().map(|it| survey::members_without_quorum(context, it));
     let status = join_all(asks).await.into_iter().flatten().next()?;
     let urls: Vec<String> =
         status.members.into_iter().flat_map(|member| member.client_urls).collect();
@@ -103,13 +117,26 @@ async fn endpoints_without_quorum(context: &Context) -> Option<Vec<String>> {
 }
 
 fn add_findings(text: &mut Text, found: &[Finding]) {
-    for Finding { what, advice } in found {
-        text.line(format_args!("{what}\n  {advice}"));
+    for Finding { what, advice, symptoms, .. } in found {
+        text.line(format_args!("{}\n  {}", shown(what.as_bytes()), shown(advice.as_bytes())));
+        for symptom in symptoms {
+            text.line(format_args!("  - {}", shown(symptom.what.as_bytes())));
+        }
     }
 }
 
+/// One list, in which the symptoms follow their cause and name it.
 fn as_json(found: &[Finding]) -> Vec<serde_json::Value> {
-    found.iter().map(|it| json!({"what": it.what, "advice": it.advice})).collect()
+    let mut list = Vec::new();
+    for cause in found {
+        list.push(json!({"what": cause.what, "advice": cause.advice}));
+
+        let symptom =
+            |it: &Finding| json!({"what": it.what, "advice": it.advice, "cause": cause.what});
+        list.extend(cause.symptoms.iter().map(symptom));
+    }
+
+    list
 }
 
 /// Prints a report about the members, for somebody who can help.
@@ -141,12 +168,13 @@ impl Diagnose {
         let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let version = env!("CARGO_PKG_VERSION");
         report.section("report", &format!("metastorectl {version}, Unix time {seconds}"));
-        let survey = take_survey(context, self.cluster).await?;
-        let problems = [find(&survey), notes(&survey)].concat();
+        let Surveyed { survey, outcome } = take_survey(context, self.cluster).await?;
+        let Diagnosis { findings, notes } = diagnose(&survey);
+        let problems = [findings, notes].concat();
         report.text.line("=== problems");
         add_findings(&mut report.text, &problems);
         report.of_cluster(context).await;
-        for member in &survey.observed {
+        for member in &survey.endpoints {
             report.of_member(context, member).await;
         }
         for log in &self.logs {
@@ -161,7 +189,8 @@ impl Diagnose {
             &report.text,
             &json!({"problems": as_json(&problems), "sections": report.sections}),
         )?;
-        match survey.observed.iter().any(|member| member.status.is_ok()) {
+        outcome?;
+        match survey.endpoints.iter().any(|member| member.status.is_some()) {
             true => Ok(()),
             false => Err(Failure::error("no member has answered")),
         }
@@ -201,14 +230,18 @@ impl Report {
         self.message("alarms", cluster.call(pb::AlarmRequest::default()).await);
     }
 
-    async fn of_member(&mut self, context: &Context, member: &Observed) {
-        let endpoint = &member.endpoint;
+    async fn of_member(&mut self, context: &Context, member: &findings::Report) {
+        let endpoint = &member.name;
         let title = |what: &str| format!("{endpoint}: {what}");
-        self.message(&title("status"), member.status.clone());
-        if member.status.is_err() {
+        let error = member.failure.as_ref().map_or("it has no leader or no vote", |it| &it.error);
+        self.message(&title("status"), member.status.clone().ok_or_else(|| Failure::error(error)));
+        if member.status.is_none() {
             return;
         }
-        self.answer(&title("read"), member.read.clone().map(duration::text));
+        self.answer(
+            &title("read"),
+            member.read.map(duration::text).ok_or_else(|| Failure::error(error)),
+        );
         let hash = context.call_one(endpoint, pb::HashKvRequest { revision: 0 }).await;
         self.message(&title("hash"), hash);
         for page in PAGES {

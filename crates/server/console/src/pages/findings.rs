@@ -1,49 +1,144 @@
 //! What the overview says about the health of the cluster.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use api::MemberStatus;
-use key_tools::findings::{Enrollment, Finding, Findings};
+use key_tools::findings::{FailedCall, Finding, Kind, Repair, Report, Survey, diagnose};
 use key_tools::metrics::Metrics;
 use maud::{Markup, html};
-use state::outcome::{AlarmMember, AlarmType};
+use metastore_proto::etcdserverpb as pb;
+use state::outcome::AlarmType;
 
 use super::command::Command;
+use super::layout;
 use super::manual::linked;
 use super::members::{Members, is_alive, is_voter};
-use super::{layout, upkeep};
 use crate::Visit;
 
 /// The insides of the overview's elements of the same names.
 pub(super) struct Sections {
     pub(super) verdict: Markup,
     pub(super) findings: Markup,
-    pub(super) repairs: Markup,
+    pub(super) notes: Markup,
 }
 
-/// `cluster` is `None` for a tenant, who gets only the verdict.
+/// `cluster` is `None` for a tenant.
 pub(super) async fn sections(
     visit: &Visit,
     status: &MemberStatus,
     cluster: Option<(&Members, &Metrics)>,
 ) -> Sections {
-    let verdict = verdict(visit, status, cluster.map(|(members, _)| members));
-    let Some((members, metrics)) = cluster else {
-        return Sections { verdict, findings: html! {}, repairs: html! {} };
-    };
+    let diagnosis = diagnose(&Survey {
+        now_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64(),
+        endpoints: vec![report(visit, status, cluster).await],
+        ..Survey::default()
+    });
+
+    let members = cluster.map(|(members, _)| members);
+    let config = visit.api.config();
+    let names = [members.map(Members::names).unwrap_or_default(), vec![&config.name]].concat();
+    let nothing =
+        visit.t("Nothing slows requests or makes them fail.", "没有发现导致请求变慢或失败的原因。");
 
     Sections {
-        verdict,
-        findings: findings(visit, status, members, metrics),
-        repairs: repairs(visit, members).await,
+        verdict: verdict(visit, &diagnosis.findings, members),
+        findings: html! {
+            h2 { (visit.t("Findings", "诊断")) }
+            @if diagnosis.findings.is_empty() { (layout::empty(nothing)) }
+            (list(visit, &diagnosis.findings, &names))
+            (Command::new("explain --cluster").show(visit))
+        },
+        notes: html! { @if !diagnosis.notes.is_empty() { section.card {
+            h2 { (visit.t("Notes", "提示")) }
+            (list(visit, &diagnosis.notes, &names))
+        } } },
     }
 }
 
-fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> Markup {
-    let alarms = visit.api.active_alarms();
-    let has = |kind| alarms.iter().any(|active| active.alarm == kind);
+/// What `explain` would learn from this member, with the rights of the visitor.
+async fn report(
+    visit: &Visit,
+    status: &MemberStatus,
+    cluster: Option<(&Members, &Metrics)>,
+) -> Report {
+    let header =
+        pb::ResponseHeader { member_id: visit.api.header().member_id, ..Default::default() };
+    let status = pb::StatusResponse {
+        header: Some(header),
+        leader: status.node.leader,
+        raft_index: status.node.committed,
+        raft_applied_index: status.node.applied,
+        db_size: status.node.db_size.cast_signed(),
+        db_size_quota: visit.api.quota_status(),
+        errors: status.errors.clone(),
+        ..Default::default()
+    };
+
+    // Each visit begins with a read.
+    let error = "no leader has confirmed it".to_owned();
+    let report = Report {
+        name: visit.api.config().name.clone(),
+        status: Some(status),
+        read: (!visit.is_own_copy()).then_some(Duration::ZERO),
+        failure: visit.is_own_copy().then_some(FailedCall {
+            error,
+            advice: None,
+            is_refusal: false,
+        }),
+        ..Report::default()
+    };
+    let Some((members, metrics)) = cluster else { return Report { is_tenant: true, ..report } };
+
+    let repairs = visit.cluster.repair_findings().await.into_iter();
+    let repairs =
+        repairs.map(|it| Repair { what: it.what, advice: it.advice, is_problem: it.is_problem });
+    Report {
+        metrics: with_gauges(visit, metrics.clone()),
+        baseline: Metrics::parse(&telemetry::metrics::baseline::text()),
+        cluster: members.0.clone(),
+        repairs: repairs.collect(),
+        ..report
+    }
+}
+
+fn with_gauges(visit: &Visit, mut metrics: Metrics) -> Metrics {
+    let mut gauges = visit.cluster.gauges();
+    // As in `/metrics`, only those who may read all keys learn of tenants.
+    if visit.api.may_read_all(&visit.caller) {
+        gauges.extend(visit.cluster.keyspace_gauges().0);
+    }
+
+    for gauge in gauges {
+        for series in gauge.values {
+            metrics.insert(gauge.name, &series.labels, series.value as f64);
+        }
+    }
+
+    metrics
+}
+
+fn list(visit: &Visit, findings: &[Finding], names: &[&str]) -> Markup {
+    // Only the sentences about repairs have commands. The others may quote clients.
+    let what = |it: &Finding| match it.kind {
+        Kind::Repair | Kind::Note => linked(visit, &it.what, names),
+        _ => html! { (it.what) },
+    };
+
+    html! { ul.plain.findings lang="en" { @for finding in findings { li {
+        (what(finding)) br; small { (linked(visit, &finding.advice, names)) }
+        @if !finding.symptoms.is_empty() { details {
+            summary { "Symptoms: " (finding.symptoms.len()) }
+            ul { @for symptom in &finding.symptoms { li { (symptom.what) } } }
+        } }
+    } } } }
+}
+
+fn verdict(visit: &Visit, findings: &[Finding], members: Option<&Members>) -> Markup {
+    let has = |kind| findings.iter().any(|it| it.kind == kind);
+    let is_copy = visit.api.active_alarms().iter().any(|it| it.alarm == AlarmType::FOLLOWING);
     let spare = members.map(|members| members.spare(is_voter));
     let is_degraded = members.is_some_and(|it| it.0.members.iter().any(|member| !is_alive(member)));
-    let needs_attention = members
-        .is_some_and(|it| it.0.members.iter().any(|member| !upkeep::findings(member).is_empty()));
+    let needs_attention = findings.iter().any(|it| it.kind.is_lasting());
     let survives = spare.flatten().map(|spare| match spare {
         0 => visit
             .t(", and does not survive the loss of a voter", "，无法承受失去任何投票者")
@@ -54,27 +149,20 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
             format!("，可承受失去 {spare} 个成员"),
         ),
     });
-    let (class, state, survives) = match spare {
-        Some(None) => {
-            let english = "No quorum: start the missing members, or run `metastorectl recover`";
-            (
-                "bad",
-                visit.t(english, "没有法定人数：请启动缺失的成员，或运行 `metastorectl recover`"),
-                None,
-            )
-        }
-        _ if status.node.leader == 0 || visit.is_own_copy() => {
-            ("bad", visit.t("No leader", "没有领导者"), None)
-        }
-        _ if has(AlarmType::CORRUPT) || has(AlarmType::NO_SPACE) => {
-            ("bad", visit.t("An alarm stops writes", "告警正在阻止写入"), None)
-        }
-        _ if has(AlarmType::FOLLOWING) => {
-            ("warn", visit.t("A copy of another cluster", "另一个集群的副本"), survives)
-        }
-        _ if is_degraded => ("warn", visit.t("Degraded", "已降级"), survives),
-        _ if needs_attention => ("warn", visit.t("Needs attention", "需要关注"), survives),
-        _ => ("good", visit.t("Healthy", "健康"), survives),
+    let (class, state, survives) = if has(Kind::NoQuorum) {
+        ("bad", visit.t("No quorum", "没有法定人数"), None)
+    } else if visit.is_own_copy() {
+        ("bad", visit.t("No leader", "没有领导者"), None)
+    } else if has(Kind::Corrupt) || has(Kind::NoSpace) {
+        ("bad", visit.t("An alarm stops writes", "告警正在阻止写入"), None)
+    } else if is_copy {
+        ("warn", visit.t("A copy of another cluster", "另一个集群的副本"), survives)
+    } else if is_degraded {
+        ("warn", visit.t("Degraded", "已降级"), survives)
+    } else if needs_attention {
+        ("warn", visit.t("Needs attention", "需要关注"), survives)
+    } else {
+        ("good", visit.t("Healthy", "健康"), survives)
     };
     let of_regions =
         members.filter(|_| matches!(spare, Some(Some(_)))).and_then(Members::vital_regions);
@@ -88,103 +176,7 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
         ),
     });
     html! {
-        h1 class={ "verdict " (class) } { (linked(visit, state, &[])) (survives.unwrap_or_default()) }
+        h1 class={ "verdict " (class) } { (state) (survives.unwrap_or_default()) }
         @if let Some(sentence) = of_regions { p.muted { (sentence) } }
-        @for active in &alarms {
-            p.notice.bad[active.alarm != AlarmType::FOLLOWING] { strong { (active.alarm) } " " (linked(visit, &alarm_text(visit, *active), &[])) }
-        }
     }
-}
-
-fn alarm_text(visit: &Visit, active: AlarmMember) -> String {
-    let (english, chinese) = match active.alarm {
-        AlarmType::NO_SPACE => (
-            "The quota is used up, or the disk of a member is full: see docs/operations/out-of-space.md.",
-            "配额已用尽，或有成员的磁盘已满：请参阅 docs/operations/out-of-space.md。",
-        ),
-        // `migrate --cutover` raises it without a member.
-        AlarmType::CORRUPT if active.member.0 == 0 => (
-            "A migration has moved the data to another cluster: see docs/migration.md. If there was none, the members disagree: see docs/operations/monitoring.md#alarms.",
-            "迁移已将数据移至另一个集群：请参阅 docs/migration.md。如果没有进行迁移，则成员之间的数据不一致：请参阅 docs/operations/monitoring.md#alarms。",
-        ),
-        AlarmType::CORRUPT => (
-            "A member has other data than the rest: see docs/repair.md.",
-            "有成员的数据与其他成员不一致：请参阅 docs/repair.md。",
-        ),
-        AlarmType::FOLLOWING => (
-            "This cluster follows another one in a migration, and accepts writes after the cutover. Do not disarm the alarm: see docs/migration.md.",
-            "此集群正在迁移中跟随另一个集群，切换之后才接受写入。请勿解除此告警：请参阅 docs/migration.md。",
-        ),
-        AlarmType::MOVED => (
-            "Another cluster has taken over the leases. Move the clients there: see docs/migration.md.",
-            "另一个集群已接管租约。请将客户端迁移过去：请参阅 docs/migration.md。",
-        ),
-        _ => (
-            "A client has raised this alarm, which blocks nothing. `metastorectl alarm disarm` clears it.",
-            "此告警由客户端触发，不会阻止任何操作。可用 `metastorectl alarm disarm` 解除。",
-        ),
-    };
-    visit.t(english, chinese).to_owned()
-}
-
-fn findings(visit: &Visit, status: &MemberStatus, members: &Members, metrics: &Metrics) -> Markup {
-    let config = visit.api.config();
-    let mut findings = Findings { member: &config.name, found: Vec::new() };
-    findings.of_size(status.node.db_size.cast_signed(), visit.api.quota_status());
-    findings.of_lag(0, status.node.committed.saturating_sub(status.node.applied));
-    findings.of_metrics(metrics, &Metrics::parse(&telemetry::metrics::baseline::text()));
-    findings.found.extend(tenant_alarms(visit));
-    let others = members.0.members.iter().filter(|it| it.id != visit.api.header().member_id);
-    findings.found.extend(others.flat_map(upkeep::findings));
-    let names: Vec<String> = members.0.members.iter().map(super::members::name).collect();
-    let progress = members.0.members.iter().map(|member| member.progress.as_ref());
-    let newest = progress.clone().flatten().map(|it| it.last_index).max().unwrap_or(0);
-    let enrollments = members.0.members.iter().map(|it| Enrollment::of(&it.name, &it.client_urls));
-    let may_be_swapping = enrollments.clone().any(|it| it == Enrollment::Expected);
-    for ((name, progress), enrollment) in names.iter().zip(progress).zip(enrollments) {
-        findings.member = name;
-        match progress {
-            None => findings.of_absence(enrollment, may_be_swapping),
-            Some(progress) => findings.of_lag(newest - progress.last_index, 0),
-        }
-    }
-    html! {
-        h2 { (visit.t("Findings", "诊断")) }
-        @if findings.found.is_empty() && members.0.warnings.is_empty() {
-            (layout::empty(visit.t("Nothing slows requests or makes them fail.", "没有发现导致请求变慢或失败的原因。")))
-        }
-        @let names = members.names();
-        ul.plain.findings lang="en" {
-            // `what` may quote clients, so it is always text.
-            @for Finding { what, advice } in &findings.found { li { (what) br; small { (linked(visit, advice, &names)) } } }
-            @for warning in &members.0.warnings { li { (linked(visit, warning, &names)) } }
-        }
-        (Command::new("explain --cluster").show(visit))
-    }
-}
-
-/// As in `/metrics`, only those who may read all keys learn of tenants.
-fn tenant_alarms(visit: &Visit) -> Vec<Finding> {
-    if !visit.api.may_read_all(&visit.caller) {
-        return Vec::new();
-    }
-    let (gauges, _) = visit.cluster.keyspace_gauges();
-    let alarms = gauges.iter().filter(|gauge| gauge.name == "metastore_keyspace_alarms");
-    let found = alarms.flat_map(|gauge| &gauge.values).filter_map(|it| match &it.labels[..] {
-        [(_, keyspace), (_, alarm)] => Some(Finding::of_tenant_alarm(keyspace, alarm)),
-        _ => None,
-    });
-    found.collect()
-}
-
-async fn repairs(visit: &Visit, members: &Members) -> Markup {
-    let config = visit.api.config();
-    let names = [members.names(), vec![config.name.as_str()]].concat();
-    let found = visit.cluster.repair_findings().await;
-    html! { @if !found.is_empty() { section.card {
-        h2 { (visit.t("Repairs", "修复")) }
-        ul.plain.findings lang="en" { @for it in &found {
-            li { (linked(visit, &it.what, &names)) br; small { (linked(visit, &it.advice, &names)) } }
-        } }
-    } } }
 }

@@ -28,6 +28,7 @@ static TOPICS: &[Topic] = topics![
     "migration.md",
     "operations/backup.md",
     "operations/engine.md",
+    "operations/explain.md",
     "operations/install.md",
     "operations/monitoring.md",
     "operations/out-of-space.md",

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use key_tools::findings::{Finding, Findings};
 use maud::{Markup, html};
 use metastore_proto::metastore::v1::{MemberUpkeep, RegionMember};
 
@@ -33,16 +32,6 @@ pub(crate) fn cards(visit: &Visit, members: &Members) -> Markup {
             small { (linked(visit, "docs/security.md#replace-certificates", &[])) }
         }
     }
-}
-
-/// The problems with the backups and certificates of a member.
-pub(crate) fn findings(member: &RegionMember) -> Vec<Finding> {
-    let name = name(member);
-    let mut findings = Findings { member: &name, found: Vec::new() };
-    if let Some(upkeep) = upkeep(member) {
-        findings.of_upkeep(upkeep);
-    }
-    findings.found
 }
 
 /// One paragraph for all members of which `show` says the same.

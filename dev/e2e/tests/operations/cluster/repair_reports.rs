@@ -13,7 +13,7 @@ pub(crate) fn spawn_emptied(cluster: &mut Cluster, number: u16) {
 }
 
 /// Empties a member that the budget has no room for.
-fn exceed_budget(cluster: &mut Cluster, number: u16) {
+pub(crate) fn exceed_budget(cluster: &mut Cluster, number: u16) {
     cluster.member(number).stop();
     spawn_emptied(cluster, number);
     cluster.member(number).wait_for_line("the budget for repairs is used up");

@@ -1,0 +1,142 @@
+//! The rules that real members show only rarely. `dev/e2e` has the table of situations.
+
+use std::time::Duration;
+
+use metastore_proto::metastore::v1::{MemberProgress, RegionMember};
+
+use super::*;
+use crate::metrics::Metrics;
+
+fn with_metrics(metrics: &str) -> Survey {
+    let report =
+        Report { name: "m1".to_owned(), metrics: Metrics::parse(metrics), ..Report::default() };
+    Survey { endpoints: vec![report], ..Survey::default() }
+}
+
+/// Three members, of which the first ones respond.
+fn of_three(running: u64, has_leader: bool) -> Survey {
+    let mut survey = with_metrics(&format!(
+        "etcd_server_id{{server_id=\"1\"}} 1\netcd_server_has_leader {}",
+        u8::from(has_leader)
+    ));
+
+    survey.endpoints[0].cluster.members.extend((1..=3).map(|id| RegionMember {
+        id,
+        name: format!("m{id}"),
+        client_urls: vec![format!("http://host:{id}")],
+        progress: (id <= running).then(MemberProgress::default),
+        ..RegionMember::default()
+    }));
+    survey
+}
+
+fn causes(survey: &Survey) -> Vec<String> {
+    diagnose(survey).findings.into_iter().map(|it| it.what).collect()
+}
+
+fn handled(method: &str, code: &str, count: u32) -> String {
+    format!("grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"{method}\"}} {count}\n")
+}
+
+fn slow(method: &str, count: u32) -> String {
+    format!("{CALLS}_bucket{{grpc_method=\"{method}\",le=\"2\"}} {count}\n")
+}
+
+#[test]
+fn a_leader_that_is_only_remembered_is_no_quorum_but_a_read_is() {
+    let mut survey = of_three(1, true);
+    assert_eq!(causes(&survey), ["No quorum: m2 and m3 do not answer"]);
+
+    survey.endpoints[0].read = Some(Duration::ZERO);
+    assert_eq!(causes(&survey), ["m2 does not answer", "m3 does not answer"]);
+}
+
+#[test]
+fn only_a_member_that_has_never_started_may_be_removed_and_only_with_a_quorum() {
+    for bits in 0..32_u64 {
+        let [has_read, was_added, is_swapping, has_leader] = [1, 2, 4, 8].map(|it| bits & it != 0);
+        let mut survey = of_three(1 + bits / 16, has_leader);
+
+        survey.endpoints[0].read = has_read.then_some(Duration::ZERO);
+        if was_added {
+            survey.endpoints[0].cluster.members[2] = RegionMember { id: 3, ..Default::default() };
+        }
+        let takeover = is_swapping.then(|| "waiting".to_owned());
+        survey.others.push(Report { name: "other".to_owned(), takeover, ..Report::default() });
+
+        let said = format!("{:?}", diagnose(&survey));
+        assert!(!said.contains("replace"), "{said}");
+        assert_eq!(said.contains("member remove"), has_read && was_added && !is_swapping, "{said}");
+    }
+}
+
+#[test]
+fn a_member_lags_only_if_its_data_is_old() {
+    for (lag_ms, expected) in [(20, &[][..]), (3000, &["m3 is 5000 log entries behind the others"])]
+    {
+        let mut survey = of_three(3, true);
+        for member in &mut survey.endpoints[0].cluster.members {
+            let last_index = if member.id == 3 { 0 } else { 5000 };
+            member.progress =
+                Some(MemberProgress { last_index, lag_ms: Some(lag_ms), ..Default::default() });
+        }
+
+        assert_eq!(causes(&survey), expected);
+    }
+}
+
+#[test]
+fn waits_renewed_logins_and_a_single_slow_call_are_no_findings() {
+    let ordinary = [
+        slow("Lock", 9),
+        slow("Authenticate", 9),
+        slow("Range", 1),
+        handled("Campaign", "DeadlineExceeded", 9),
+        handled("Put", "Unauthenticated", 9),
+        handled("Put", "OK", 9),
+    ];
+    assert_eq!(causes(&with_metrics(&ordinary.concat())), [""; 0]);
+
+    for trouble in [slow("Range", 9), handled("Put", "Unauthenticated", 9)] {
+        assert_eq!(causes(&with_metrics(&trouble)).len(), 1, "{trouble}");
+    }
+}
+
+#[test]
+fn symptoms_stand_below_their_cause_and_other_trouble_beside_it() {
+    let metrics = [
+        handled("Put", "PermissionDenied", 7),
+        handled("Put", "Unavailable", 7),
+        slow("Txn", 3),
+        format!("{SYNCS}_bucket{{le=\"1\"}} 100\nprocess_open_fds 90\nprocess_max_fds 100\n"),
+        "process_start_time_seconds 0\netcd_server_leader_changes_seen_total 9\n".to_owned(),
+    ];
+    let found = diagnose(&with_metrics(&metrics.concat())).findings;
+
+    let kinds = |all: &[Finding]| all.iter().map(|it| it.kind).collect::<Vec<_>>();
+    assert_eq!(kinds(&found), [Kind::SlowDisk, Kind::OpenFiles, Kind::Other]);
+    assert_eq!(kinds(&found[0].symptoms), [Kind::Elections, Kind::SlowCalls, Kind::Timeouts]);
+}
+
+#[test]
+fn errors_before_the_baseline_are_no_findings() {
+    let old = format!(
+        "metastore_refused_total{{limit=\"watches\"}} 4\n{SYNCS}_bucket{{le=\"8\"}} 100\n\
+         metastore_damaged_files_total 1\nmetastore_rewritten_files_total 1\n"
+    );
+    let mut survey = with_metrics(&(handled("Put", "Unavailable", 9) + &old));
+    survey.endpoints[0].baseline = Metrics::parse(&(handled("Put", "Unavailable", 7) + &old));
+
+    assert_eq!(causes(&survey), ["m1 has answered 2 calls of Put with Unavailable recently"]);
+}
+
+#[test]
+fn a_certificate_is_reported_from_its_warning_time_on() {
+    let metrics = "metastore_certificate_expiry_timestamp_seconds{flag=\"cert-file\"} 900000\n\
+                   metastore_certificate_warning_seconds 300000\n";
+    let at = |now_seconds| causes(&Survey { now_seconds, ..with_metrics(metrics) });
+
+    let found = [599_999.0, 600_000.0, 900_001.0].map(at).concat();
+    let states = found.iter().filter_map(|it| it.split(" that ").nth(1));
+    assert_eq!(states.collect::<Vec<_>>(), ["expires within 4 days", "has expired"]);
+}
