@@ -57,6 +57,10 @@ impl Cluster {
         self.members[member].discard();
     }
 
+    pub(crate) fn freeze(&mut self, member: Member) {
+        self.members[member].pause();
+    }
+
     /// Starts a killed member again.
     pub(crate) fn restart(&mut self, member: Member) -> Result<()> {
         Ok(self.members[member].try_serve()?)

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! kill -9 the leader ─▶ puts to both others, one each 5 ms ─▶ the first that is acknowledged
+//! freeze the leader  ─▶ the same; its connections stay open, as those of a failed machine do
 //! transfer           ─▶ puts to all members, one each 2 ms ─▶ the longest time without an acknowledgement
 //! ```
 //!
@@ -19,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 
 use crate::client::{Connection, method};
-use crate::cluster::{Cluster, Leader, connect};
+use crate::cluster::{Cluster, Leader, Member, connect};
 use crate::process::load_average;
 use crate::report::{Report, Row, Table, units};
 use crate::servers::{Servers, Subject};
@@ -34,13 +35,21 @@ const AROUND_TRANSFER: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The highest acceptable times without writes, in milliseconds.
 const KILL_P99_MS: f64 = 1600.0;
+const FREEZE_P99_MS: f64 = 2500.0;
 const TRANSFER_P99_MS: f64 = 50.0;
+
+type Fault = fn(&mut Cluster, Member);
+
+const FAULTS: [(&str, Fault, f64); 2] = [
+    ("the leader is killed", Cluster::kill, KILL_P99_MS),
+    ("the leader is frozen", Cluster::freeze, FREEZE_P99_MS),
+];
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Options {
     #[command(flatten)]
     servers: Servers,
-    /// Number of killed leaders, and of transfers, for each server
+    /// Number of killed leaders, of frozen ones, and of transfers, for each server
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     times: u32,
 }
@@ -62,12 +71,6 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Tabl
         table,
         &["milliseconds without a write", "server", "p50", "p99", "longest"],
     )?;
-    let mut pauses = vec![Vec::new(); subjects.len()];
-    for _ in 0..options.times {
-        for (cluster, pauses) in clusters.iter_mut().zip(&mut pauses) {
-            pauses.push(after_a_kill(cluster).await.context("after a kill")?);
-        }
-    }
     let mut add = |what: &str, pauses: Vec<Vec<Duration>>, limit: f64| -> Result<()> {
         for (subject, pauses) in subjects.iter().zip(pauses) {
             let limit = (!options.servers.is_reference(subject)).then_some(limit);
@@ -75,7 +78,17 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Tabl
         }
         Ok(())
     };
-    add("the leader is killed", pauses, KILL_P99_MS)?;
+
+    for (what, fault, limit) in FAULTS {
+        let mut pauses = vec![Vec::new(); subjects.len()];
+        for _ in 0..options.times {
+            for (cluster, pauses) in clusters.iter_mut().zip(&mut pauses) {
+                pauses.push(after_a_fault(cluster, fault).await.context(what)?);
+            }
+        }
+        add(what, pauses, limit)?;
+    }
+
     let mut pauses = vec![Vec::new(); subjects.len()];
     for _ in 0..options.times {
         for (cluster, pauses) in clusters.iter().zip(&mut pauses) {
@@ -106,14 +119,15 @@ fn row(what: &str, subject: &Subject, mut pauses: Vec<Duration>, limit: Option<f
     }
 }
 
-/// Kills the leader, and returns the time until a put is acknowledged.
-async fn after_a_kill(cluster: &mut Cluster) -> Result<Duration> {
+/// Lets the leader fail, and returns the time until a put is acknowledged.
+async fn after_a_fault(cluster: &mut Cluster, fault: Fault) -> Result<Duration> {
     let Leader { member: leader, .. } = cluster.healthy().await?;
     let others = connect(cluster, cluster.running().filter(|member| *member != leader)).await?;
-    cluster.kill(leader);
-    let killed = Instant::now();
-    let pause = timeout(WRITE_TIMEOUT, first_put(&others, killed)).await;
+    fault(cluster, leader);
+    let failed = Instant::now();
+    let pause = timeout(WRITE_TIMEOUT, first_put(&others, failed)).await;
     let pause = pause.context("the others take no writes")?;
+    cluster.kill(leader);
     cluster.restart(leader)?;
     Ok(pause)
 }
