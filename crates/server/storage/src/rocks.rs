@@ -170,7 +170,7 @@ impl RocksEngine {
         let rows = Rows::new(keys, options.compression);
         let opened = open::open(path, options, owner, &rows)?;
         transfer::remove_links(path)?;
-        Ok(RocksEngine::new(opened, path, options, rows))
+        Ok(RocksEngine::new(opened, EngineFolder::writable(path), options, rows))
     }
 
     /// Opens the engine for reading only. Returns `None` if it has no data.
@@ -188,7 +188,7 @@ impl RocksEngine {
     ) -> Result<Option<RocksEngine>, OpenError> {
         let rows = Rows::new(keys, options.compression);
         let opened = open::read(path, options, owner, &rows)?.filter(|it| it.applied.0 > 0);
-        Ok(opened.map(|opened| RocksEngine::new(opened, path, options, rows)))
+        Ok(opened.map(|it| RocksEngine::new(it, EngineFolder::read_only(path), options, rows)))
     }
 
     /// Reads every row, which checks every block that has one.
@@ -204,11 +204,16 @@ impl RocksEngine {
         .map_err(|error| engine_error("check the files", error))
     }
 
-    fn new(opened: open::Opened, path: &Path, options: &RocksOptions, rows: Rows) -> RocksEngine {
+    fn new(
+        opened: open::Opened,
+        folder: EngineFolder,
+        options: &RocksOptions,
+        rows: Rows,
+    ) -> RocksEngine {
         let engine = RocksEngine {
             shared: Arc::new(Shared {
                 db: opened.db,
-                folder: EngineFolder::new(path),
+                folder,
                 rows,
                 values: Values::new(options.value_cache_bytes()),
                 write_buffer_bytes: options.write_buffer_bytes,

@@ -1,6 +1,10 @@
 //! Lets RocksDB delete its files one at a time. A file system that discards their blocks delays the syncs of the log meanwhile.
 
+use std::path::Path;
+
 use rocksdb::{AsRawPtr as _, Env, Error, Options};
+
+use crate::files::names_in;
 
 /// Much faster than compactions write, so their inputs are gone within a second.
 const DELETED_BYTES_PER_S: i64 = 256 << 20;
@@ -22,4 +26,14 @@ pub(super) fn set(options: &mut Options) -> Result<(), Error> {
         librocksdb_sys::rocksdb_sst_file_manager_destroy(manager);
     }
     Ok(())
+}
+
+/// Deletes the files that were still waiting when RocksDB was closed. RocksDB would keep them until
+/// it is opened again, so a command that rewrites the files would take space instead of freeing it.
+pub(super) fn finish(folder: &Path) {
+    let names = names_in(folder).unwrap_or_default();
+    for name in names.iter().filter(|name| name.ends_with(".trash")) {
+        // After a failure, RocksDB deletes the file at the next startup.
+        let _ = std::fs::remove_file(folder.join(name));
+    }
 }

@@ -20,6 +20,7 @@ use state::EntryId;
 use state::engine::{Engine as _, EngineError, EngineSize};
 use state::schema::{Table, meta};
 
+use super::folder::EngineFolder;
 use super::layout::{FORMAT, OWNER, Scope, TABLES, row_key};
 use super::open::{self, KEYSPACES_FORMAT, Owner, decode_owner, encode_owner};
 use super::read_back::{self, Position};
@@ -77,7 +78,7 @@ fn link(source: Arc<Shared>, path: &Path, free_bytes_min: u64) -> Result<FileSet
     let (db, options) = (open_aside(path, false)?, read_back::small_options());
     let (owner, rows) = (owner_of(&db)?, Rows::new(None, options.compression));
     let opened = open::read_metadata(db, path, owner, &rows)?;
-    let engine = RocksEngine::new(opened, path, &options, rows);
+    let engine = RocksEngine::new(opened, EngineFolder::read_only(path), &options, rows);
     engine.shared.folder.discard();
     // The source is dropped last: if it was replaced meanwhile, it removes the directory above the links.
     let engines = [Arc::clone(&engine.shared), source];

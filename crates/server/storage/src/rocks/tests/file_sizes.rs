@@ -157,3 +157,22 @@ fn little_garbage_is_freed_on_request_and_after_a_restart() {
         assert!(engine.flusher().file_bytes() < full_bytes * 9 / 10);
     }
 }
+
+#[test]
+fn a_closed_engine_leaves_no_trash_unless_it_was_only_read() {
+    let folder = TestFolder::new();
+    let trash = folder.path().join("000001.sst.trash");
+    let mut engine = folder.open();
+    commit_put(&mut engine, 1, "value");
+    engine.flusher().flush().expect("no fault");
+
+    fs::write(&trash, "old").expect("write a file");
+    drop(engine);
+    assert!(!trash.exists());
+
+    let read = RocksEngine::read(&folder.path(), &folder.options, OWNER, None);
+    let engine = read.expect("no fault").expect("it has data");
+    fs::write(&trash, "old").expect("write a file");
+    drop(engine);
+    assert!(trash.exists());
+}
