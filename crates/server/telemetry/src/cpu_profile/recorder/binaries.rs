@@ -10,6 +10,9 @@ use object::read::ReadCache;
 use object::read::elf::ElfFile64;
 use object::{Endianness, Object as _, ObjectSection as _, ObjectSymbol as _, SymbolKind};
 
+/// Where the package `metastore-dbgsym` installs its files.
+const DEBUG_DIRECTORY: &str = "/usr/lib/debug";
+
 type Elf<'a> = ElfFile64<'a, Endianness, &'a ReadCache<File>>;
 
 pub(super) struct Binary {
@@ -68,14 +71,22 @@ impl Binary {
     /// The mangled names of the functions at those of `addresses` that have a symbol here.
     pub(super) fn names(&self, addresses: &BTreeSet<u64>) -> Option<BTreeMap<u64, String>> {
         self.read(|elf, base| {
-            // A release has its symbols in a file alongside the program.
-            let file = File::open(format!("{}.debug", self.path)).ok().map(ReadCache::new);
-            match file.as_ref().and_then(|file| Elf::parse(file).ok()) {
-                Some(symbols) if symbols.build_id().ok() == elf.build_id().ok() => {
-                    names_in(&symbols, base, addresses)
-                }
-                _ => names_in(elf, base, addresses),
-            }
+            let file = self.symbol_file(elf, DEBUG_DIRECTORY);
+            let symbols = file.as_ref().and_then(|file| Elf::parse(file).ok());
+            names_in(symbols.as_ref().unwrap_or(elf), base, addresses)
+        })
+    }
+
+    /// A release has its symbols in a file alongside the program, or at the same path below
+    /// `debug_directory`. A file of another build would give wrong names.
+    fn symbol_file(&self, elf: &Elf<'_>, debug_directory: &str) -> Option<ReadCache<File>> {
+        // Linux adds this to the path of a program that was installed again while it runs.
+        let path = self.path.trim_end_matches(" (deleted)");
+
+        ["", debug_directory].into_iter().find_map(|root| {
+            let file = ReadCache::new(File::open(format!("{root}{path}.debug")).ok()?);
+            let is_same_build = Elf::parse(&file).ok()?.build_id().ok() == elf.build_id().ok();
+            is_same_build.then_some(file)
         })
     }
 
@@ -108,4 +119,25 @@ fn names_in(elf: &Elf<'_>, base: u64, addresses: &BTreeSet<u64>) -> BTreeMap<u64
         }
     }
     names
+}
+
+#[test]
+fn symbols_are_found_alongside_the_program_and_where_the_package_puts_them() {
+    let program = std::env::current_exe().expect("the test has a file");
+    let file = ReadCache::new(File::open(&program).expect("open the test"));
+    let elf = Elf::parse(&file).expect("the test is a program");
+
+    let folder = tempfile::tempdir().expect("create a folder");
+    let root = folder.path().to_str().expect("text");
+    fs::create_dir_all(format!("{root}/usr/bin")).expect("create a folder");
+    std::os::unix::fs::symlink(program, format!("{root}/usr/bin/same.debug")).expect("a link");
+    std::os::unix::fs::symlink("/bin/sh", format!("{root}/usr/bin/other.debug")).expect("a link");
+
+    let has_symbols = |path: &str| {
+        Binary { path: path.to_owned(), code: 0..0, offset: 0 }.symbol_file(&elf, root).is_some()
+    };
+    assert!(has_symbols(&format!("{root}/usr/bin/same")));
+    assert!(has_symbols("/usr/bin/same"));
+    assert!(has_symbols("/usr/bin/same (deleted)"));
+    assert!(!has_symbols("/usr/bin/other"));
 }
