@@ -41,6 +41,10 @@ pub(super) fn text(list: &ClientListResponse, has_key: bool) -> Text {
             text.line(format_args!("{} {detail}", printable(client.address.as_bytes())));
         }
     }
+    if list.clients.iter().any(|client| client.address == "unknown") {
+        text.line("A client is unknown if its member is down or has restarted, for example.");
+        text.line("`lease timetolive ID` shows when its lease ends.");
+    }
     if list.count > list.clients.len() as u64 {
         text.line(format_args!(
             "These are {} of {} clients. `--limit` shows more.",

@@ -49,17 +49,26 @@ impl ClusterApi {
             let (visible, threads) =
                 (self.client_store.visible(&authorized), &keyspace.shared.scans);
             let (searched, key) = (visible.clone(), request.key.clone());
+            // A lease of the key is known to have no client only if the members have left out none.
+            let of_members = match request.key.is_empty() {
+                true => request.clone(),
+                false => ClientListRequest { limit: 0, counts_only: false, ..request.clone() },
+            };
             let query = ClientQuery {
                 keyspaces: threads.run_boxed(move |_| keyspace_queries(&searched, &key)).await??,
                 is_of_tenant: keyspace.tenancy.is_some() && !authorized.principal().is_host(),
-                request,
+                request: of_members,
             };
             let members: Vec<_> = self
                 .store
                 .inspect(|it| it.tables.members.iter().map(|it| MemberId(it.id)).collect());
             let lists: Vec<_> = members.into_iter().map(|id| self.clients_of(id, &query)).collect();
-            let (lists, request) = (join_all(lists).await, query.request.clone());
-            let mut list = threads.run_boxed(move |_| ranking::merge(lists, &request)).await?;
+            let mut lists = join_all(lists).await;
+            let merged = threads.run_boxed(move |_| {
+                lists.push(ranking::unknown_clients(&lists, query.keyspaces.values()));
+                ranking::merge(lists, &request)
+            });
+            let mut list = merged.await?;
             lease_keys::add(&mut list.clients, &visible, &query.request.key, threads).await;
             keyspace.recheck_permission(&authorized)?;
             Ok(keyspace.reply(list))

@@ -38,6 +38,38 @@ fn the_holder_of_a_lock_is_found_on_another_member_and_a_dead_member_is_named() 
 }
 
 #[test]
+fn a_lock_has_a_holder_while_the_member_of_its_client_is_down_and_after_its_restart() {
+    let mut cluster = Cluster::start(Settings::with_stable_leader());
+    cluster.move_leader(1);
+    let [first, second] =
+        [1, 2].map(|number| Ctl::new(&[]).at(cluster.client_address(number).to_string()));
+
+    let port = cluster.client_address(2).port();
+    assert_eq!(http1::send(port, "POST /locks/job?ttl=3600", "", "").0, 201);
+    first.ok("put plain 1");
+    assert!(clients(&first, "--key plain").is_empty(), "it has no lease");
+
+    let _waiter =
+        Running::start(&mut first.command("lock job"), Follow::Stdout).expect("it starts");
+    until("both clients are known", async || {
+        let found = clients(&first, "--key job --sort-by member");
+        found.iter().map(|it| &it["member"]).eq(&["m1", "m2"].map(Value::from)).then_some(())
+    });
+
+    let names_the_lease = |ctl: &Ctl| {
+        until("the holder is listed", async || {
+            let holder = clients(ctl, "--key job --limit 1").pop()?;
+            let holds_lock = holder["leases"][0]["keys"][0]["holds_lock"] == true;
+            (holder["address"] == "unknown" && holds_lock).then_some(())
+        })
+    };
+    cluster.member(2).stop();
+    names_the_lease(&first);
+    cluster.start_again(&[2]);
+    names_the_lease(&second);
+}
+
+#[test]
 fn a_tenant_sees_only_its_own_clients() {
     let members = [setup(metastore()).start()];
     let ctl = Ctl::new(&members);

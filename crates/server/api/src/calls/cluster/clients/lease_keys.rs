@@ -33,6 +33,7 @@ pub(super) fn leases_of(keyspace: &VisibleKeyspace, key: &[u8]) -> Result<Vec<i6
     let (own, queued) = (keyspace.read(&own)?.kvs, keyspace.read(&queue(key))?.kvs);
     let queued = queued.iter().map(decode).filter(|it| it.key == key_of(key, it.lease));
     let mut leases: Vec<i64> = own.iter().map(decode).chain(queued).map(|it| it.lease).collect();
+    leases.retain(|id| *id != 0);
     leases.sort_unstable();
     leases.dedup();
     Ok(leases)
@@ -47,7 +48,7 @@ pub(super) async fn add(
 ) {
     let names: Vec<String> = visible.iter().map(VisibleKeyspace::name).collect();
     let mut lookups = Vec::new();
-    for client in clients {
+    for client in &mut *clients {
         let Some(index) = names.iter().position(|it| *it == client.keyspace) else { continue };
         for lease in client.leases.iter_mut().take(LOOKUPS_MAX - lookups.len()) {
             lookups.push(look_up(lease, &visible[index], wanted, threads));
@@ -57,8 +58,14 @@ pub(super) async fn add(
     while !lookups.is_empty() {
         let next: Vec<_> = lookups.drain(..lookups.len().min(LOOKUPS_TOGETHER)).collect();
         if timeout_at(deadline, join_all(next)).await.is_err() {
-            return;
+            break;
         }
+    }
+    drop(lookups);
+
+    // Reports show only the first leases of a client, which must include those that hold a lock.
+    for client in clients {
+        client.leases.sort_by_key(|it| !it.keys.iter().any(|key| key.holds_lock == Some(true)));
     }
 }
 

@@ -1,17 +1,47 @@
 //! Decides which clients a list has, and in which order.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use member::cluster::clients_request::KeyspaceQuery;
 use metastore_proto::metastore::v1::{
-    ClientActivity, ClientListRequest, ClientListResponse, ClientOrder,
+    ClientActivity, ClientLease, ClientListRequest, ClientListResponse, ClientOrder,
 };
 
 /// These three keep a response at some megabytes: its clients, their watchers and leases together, and either of one client.
 const CLIENTS_MAX: u32 = 20_000;
 const DETAILS_MAX: usize = 20_000;
 pub(super) const CLIENT_DETAILS_MAX: usize = 100;
+
+/// The address of the rows of [`unknown_clients`].
+const UNKNOWN: &str = "unknown";
+
+/// A row for each keyspace, with the leases of the wanted key that no list has. The member of their
+/// client is down, has restarted or has forgotten it, or the caller may not see that client.
+pub(super) fn unknown_clients<'a>(
+    lists: &[ClientListResponse],
+    keyspaces: impl Iterator<Item = &'a KeyspaceQuery>,
+) -> ClientListResponse {
+    let mut known = BTreeSet::new();
+    for client in lists.iter().flat_map(|list| &list.clients) {
+        known.extend(client.leases.iter().map(|lease| (&client.keyspace, lease.id)));
+    }
+
+    let row = |keyspace: &KeyspaceQuery| {
+        let ids = keyspace.leases.iter().filter(|id| !known.contains(&(&keyspace.name, **id)));
+        let leases: Vec<_> = ids.map(|&id| ClientLease { id, ..Default::default() }).collect();
+        ClientActivity {
+            address: UNKNOWN.to_owned(),
+            keyspace: keyspace.name.clone(),
+            lease_count: leases.len() as u64,
+            leases,
+            ..Default::default()
+        }
+    };
+    let clients: Vec<_> = keyspaces.map(row).filter(|it| it.lease_count > 0).collect();
+    ClientListResponse { count: clients.len() as u64, clients, ..Default::default() }
+}
 
 /// Joins the lists of the members.
 pub(super) fn merge(
@@ -77,6 +107,8 @@ pub(super) fn keep_first(clients: &mut Vec<ClientActivity>, request: &ClientList
     clients.sort_by(|a, b| {
         orders.iter().map(|it| compare(*it, a, b)).find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
     });
+    // The clients that wait for a lock must not displace its unknown holder.
+    clients.sort_by_key(|it| it.address != UNKNOWN);
     let limit = if request.limit == 0 { CLIENTS_MAX } else { request.limit.min(CLIENTS_MAX) };
     clients.truncate(limit as usize);
     let mut room = if request.counts_only { 0 } else { DETAILS_MAX };
@@ -108,8 +140,6 @@ fn compare(order: ClientOrder, a: &ClientActivity, b: &ClientActivity) -> Orderi
 
 #[test]
 fn a_lease_belongs_to_the_client_that_renews_it_on_any_member() {
-    use metastore_proto::metastore::v1::ClientLease;
-
     let list = |(address, keyspace, is_renewed): (&str, &str, bool)| {
         let leases = vec![ClientLease { id: 7, is_renewed, ..Default::default() }];
         let (address, keyspace) = (address.to_owned(), keyspace.to_owned());
