@@ -51,6 +51,7 @@ mod requests;
 mod socket;
 mod tenant_ports;
 mod threads;
+mod unread_body;
 mod useless_frames;
 
 pub use age::AgeLimit;

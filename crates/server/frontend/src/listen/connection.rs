@@ -46,6 +46,7 @@ use super::protocol::{Drain, Protocols, until_stopped_and_idle};
 use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
 use super::socket::ClientSocket;
+use super::unread_body;
 use super::{ListenSettings, Routes};
 use crate::grpc::body::GrpcBody;
 use crate::grpc::{RequestBody, Services, headers};
@@ -465,6 +466,7 @@ async fn respond_to_http(
     request_headers::copy_uri(&mut request);
     request.extensions_mut().insert(caller.clone());
     let path = request.uri().path().to_owned();
+    let request = unread_body::discard_at_drop(request);
     match supervised::contain(route(&path), routes.http.clone().oneshot(request)).await {
         Some(Ok(response)) => {
             if let Some(services) = &routes.grpc
