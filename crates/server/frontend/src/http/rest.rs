@@ -22,6 +22,7 @@ mod members;
 mod methods;
 mod parameters;
 mod problem;
+mod queue;
 mod watch;
 
 use std::sync::Arc;

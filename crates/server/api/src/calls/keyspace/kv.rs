@@ -1,5 +1,7 @@
 //! Reads and writes of keys.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use config::Limits;
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -9,8 +11,9 @@ use metastore_proto::etcdserverpb::{
 use prost::Message;
 use replication::messages::Query;
 use state::command::keyspace::DeleteInSteps;
-use state::command::{Compact, DeleteRange, Operation, Replay};
+use state::command::{Compact, DeleteRange, Operation, Range, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
+use state::{KeyRange, Revision};
 use telemetry::metrics::METRICS;
 
 use super::list_pace::{ListCost, has_scan};
@@ -78,6 +81,32 @@ impl KeyspaceApi {
         // From here on the list shows one view of the data.
         self.recheck_permission(&range)?;
         Ok(list)
+    }
+
+    /// The newest deletion of a key up to the revision `last`, unless the version that it has
+    /// deleted is compacted. The caller has read at `last`, so no barrier is needed.
+    pub async fn last_deletion(
+        &self,
+        caller: &Caller,
+        key: Bytes,
+        last: Revision,
+    ) -> Result<Option<Revision>> {
+        let range = Range { key: key.clone(), serializable: true, ..Range::default() };
+        let range = self.authorize(caller, range).await?;
+        let view = self.store.reader(&range).view_for(0)?;
+
+        let mut deletion = None;
+        let revisions = Revision(1)..=last.min(view.revision());
+        view.index().scan_changes(&KeyRange::single(key), revisions, &mut 1, &mut |record| {
+            if record.is_put() {
+                return ControlFlow::Continue(());
+            }
+            deletion = Some(record.revision());
+            ControlFlow::Break(())
+        });
+
+        self.recheck_permission(&range)?;
+        Ok(deletion.filter(|it| Some(*it) > self.store.compacted()))
     }
 
     pub async fn put(&self, caller: &Caller, request: PutRequest) -> Result<Reply<PutOutcome>> {

@@ -5,6 +5,7 @@ use api::{Caller, Token};
 use bytes::Bytes;
 use http::{HeaderValue, Uri};
 use metastore_proto::etcdserverpb as pb;
+use state::{KeyspaceId, Revision};
 use tonic::Status;
 
 use super::methods::GrpcRequest;
@@ -67,6 +68,23 @@ impl Calls {
         }
         let (method, caller) = (Uri::from_static(path), self.caller.clone());
         AnswerMessages::request(&self.services, method, metadata, request.into(), caller).await
+    }
+
+    pub(super) fn keyspace(&self) -> Result<KeyspaceId, Status> {
+        Ok(self.services.cluster().route(&mut self.caller.clone())?.keyspace())
+    }
+
+    /// The last revision at which a key existed before it was deleted at or before `revision`.
+    /// gRPC could only tell that by a watcher that replays the key from its beginning.
+    pub(super) async fn before_deletion(
+        &self,
+        key: &Bytes,
+        revision: i64,
+    ) -> Result<Option<i64>, Status> {
+        let mut caller = self.caller.clone();
+        let api = self.services.cluster().route(&mut caller)?;
+        let deletion = api.last_deletion(&caller, key.clone(), Revision(revision)).await?;
+        Ok(deletion.map(|it| it.0 - 1))
     }
 
     /// Reads a key without its value.

@@ -23,6 +23,7 @@ use super::calls::Calls;
 use super::items::{charge_items, charged, item, items_body, json_body};
 use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
+use super::queue::Turn;
 use super::{Answer, Problem, watch};
 
 const REVISION: HeaderName = HeaderName::from_static("x-revision");
@@ -30,8 +31,6 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// Items of a list, if the request does not say how many.
 const ITEMS_DEFAULT: i64 = 100;
-/// Attempts to create a key that others create at the same time.
-const CREATE_ATTEMPTS: usize = 100;
 
 /// Answers a request below `/kv/`.
 pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
@@ -155,10 +154,11 @@ async fn list(
     items_body(reservation, found.kvs, item_format(&range), body).await
 }
 
-/// The versions of a key since it was created, the newest first.
+/// The stored versions of a key, the newest first. A deletion is not an item, because a client
+/// would take it for an empty value.
 async fn history(
     calls: &Calls,
-    mut range: pb::RangeRequest,
+    range: pb::RangeRequest,
     limit: i64,
     continued: Option<i64>,
 ) -> Answer {
@@ -166,39 +166,42 @@ async fn history(
         return Err(Problem::invalid("only a single key has a history"));
     }
     let mut reservation = calls.reservation()?;
-    range.revision = continued.unwrap_or(range.revision);
+    let mut next = Some(continued.unwrap_or(range.revision));
     let mut versions = Vec::new();
-    let mut is_complete = true;
-    while i64::try_from(versions.len()).unwrap_or(i64::MAX) < limit {
-        let found = calls.call(&range).await;
-        let kv = match found {
-            Ok(found) => found.kvs.into_iter().next(),
-            // Older versions have been compacted.
+    let mut is_compacted = false;
+
+    while let Some(revision) = next
+        && i64::try_from(versions.len()).unwrap_or(i64::MAX) < limit
+    {
+        let found = match calls.call(&pb::RangeRequest { revision, ..range.clone() }).await {
+            Ok(found) => found,
+            // Only a compacted `rev` is an error.
             Err(status)
                 if status.message() == EtcdError::Compacted.text()
-                    && (continued.is_some() || !versions.is_empty()) =>
+                    && (continued.is_some() || revision != range.revision) =>
             {
-                is_complete = false;
-                None
+                is_compacted = true;
+                break;
             }
             Err(status) => return Err(status.into()),
         };
-        let Some(kv) = kv else { break };
-        charge_items(&mut reservation, std::slice::from_ref(&kv))?;
-        range.revision = kv.mod_revision - 1;
-        let is_first = kv.mod_revision == kv.create_revision;
-        versions.push(kv);
-        if is_first {
-            break;
-        }
+
+        let read = if revision == 0 { found.header.unwrap_or_default().revision } else { revision };
+        next = match found.kvs.first() {
+            Some(kv) if kv.mod_revision > kv.create_revision => Some(kv.mod_revision - 1),
+            Some(kv) => calls.before_deletion(&range.key, kv.mod_revision).await?,
+            None => calls.before_deletion(&range.key, read).await?,
+        };
+        charge_items(&mut reservation, &found.kvs)?;
+        versions.extend(found.kvs);
     }
-    if versions.is_empty() && is_complete {
+
+    if versions.is_empty() && !is_compacted {
         return Err(Problem::not_found("there is no such key"));
     }
-    let has_more = is_complete && versions.last().is_some_and(|oldest| oldest.version > 1);
-    let mut body = json!({ "is_compacted": !is_complete });
-    if has_more {
-        body["continue"] = range.revision.to_string().into();
+    let mut body = json!({ "is_compacted": is_compacted });
+    if let Some(next) = next.filter(|_| !is_compacted) {
+        body["continue"] = next.to_string().into();
     }
     items_body(reservation, versions, item_format(&range), body).await
 }
@@ -264,35 +267,15 @@ async fn conditionally(
 async fn create(calls: &Calls, key: &Bytes, uri: &Uri, body: Body) -> Answer {
     let parameters = Parameters::read(uri, &["ttl", "lease"])?;
     let (value, _reservation) = value(calls, body).await?;
-    let lease = KeyLease::of(calls, &parameters).await?;
-    lease.revoke_if_refused(calls, create_with(calls, key, value, lease.id).await).await
-}
 
-async fn create_with(calls: &Calls, key: &Bytes, value: Bytes, lease: i64) -> Answer {
-    let prefix = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());
-    for _ in 0..CREATE_ATTEMPTS {
-        let next = calls.look_up(&prefix).await?.header.unwrap_or_default().revision + 1;
-        let name = Bytes::from([&prefix[..], format!("{next:020}").as_bytes()].concat());
-        // A reader that continues after the last name that it has seen would miss a key that appears before that name.
-        let is_last = pb::Compare {
-            range_end: prefix_end(&prefix).into(),
-            target_union: Some(TargetUnion::CreateRevision(next)),
-            ..compare_created(&name, CompareResult::Less)
-        };
-        let compare = vec![compare_created(&name, CompareResult::Equal), is_last];
-        let put =
-            pb::PutRequest { key: name.clone(), value: value.clone(), lease, ..Default::default() };
-        match conditionally(calls, compare, Step::RequestPut(put)).await {
-            Ok((revision, _)) => {
-                let headers =
-                    [(header::LOCATION, path_of("/kv/", &name)), (header::ETAG, tag(revision))];
-                return Ok((StatusCode::CREATED, headers).into_response());
-            }
-            Err(problem) if problem.is_unmet_condition() => {}
-            Err(problem) => return Err(problem),
-        }
-    }
-    Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "too many keys are created at the same time"))
+    // A new lease must not run out during the wait.
+    let turn = Turn::wait(calls, key).await?;
+    let lease = KeyLease::of(calls, &parameters).await?;
+    let created = lease.revoke_if_refused(calls, turn.append(calls, value, lease.id).await).await?;
+
+    let headers =
+        [(header::LOCATION, path_of("/kv/", &created.key)), (header::ETAG, tag(created.revision))];
+    Ok((StatusCode::CREATED, headers).into_response())
 }
 
 async fn delete(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer {

@@ -40,11 +40,6 @@ impl Problem {
         self.status
     }
 
-    /// Whether only the state of the key was wrong.
-    pub(super) fn is_unmet_condition(&self) -> bool {
-        self.status == StatusCode::PRECONDITION_FAILED
-    }
-
     /// Whether the request has certainly changed nothing.
     pub(super) fn is_refusal(&self) -> bool {
         self.status.is_client_error()

@@ -7,6 +7,7 @@ use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, ClusterApi};
 use futures_util::future::join_all;
 use state::command::{Compact, Operation};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::super::calls::Calls;
 use super::super::keys;
@@ -144,4 +145,49 @@ async fn a_history_above_the_limit_has_a_continuation() {
     member.propose(Operation::Compact(Compact { revision: 3 })).await;
     let rest = ask(&member, "GET /kv/a?history&continue=2").await.json();
     assert_eq!(rest, json!({ "items": [], "is_compacted": true }));
+}
+
+#[tokio::test]
+async fn a_history_continues_before_each_deletion_until_that_is_compacted() {
+    let member = TestServer::start().await;
+    // These are the revisions 2 to 9.
+    for line in ["PUT a", "PUT a", "DELETE a", "PUT b", "PUT a", "DELETE a", "PUT a", "DELETE a"] {
+        assert!(ask(&member, &line.replace(' ', " /kv/")).await.status < 300);
+    }
+    let page = async |query: &str| {
+        let page = ask(&member, &format!("GET /kv/a?history{query}")).await.json();
+        let items = page["items"].as_array().expect("a list").iter();
+        let revisions: Value = items.map(|item| item["mod_revision"].clone()).collect();
+        format!("{revisions} {} {}", page["continue"], page["is_compacted"])
+    };
+
+    assert_eq!(page("").await, "[8,6,3,2] null false");
+    assert_eq!(page("&rev=5").await, "[3,2] null false");
+    assert_eq!(page("&limit=2").await, r#"[8,6] "3" false"#);
+    assert_eq!(page("&limit=2&continue=3").await, "[3,2] null false");
+    assert_eq!(ask(&member, "GET /kv/never?history").await.status, 404);
+
+    member.propose(Operation::Compact(Compact { revision: 3 })).await;
+    assert_eq!(page("").await, "[8,6,3] null true");
+    assert_eq!(ask(&member, "GET /kv/a?history&rev=2").await.status, 400);
+
+    member.propose(Operation::Compact(Compact { revision: 9 })).await;
+    assert_eq!(ask(&member, "GET /kv/a?history").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_connection_outlasts_a_request_that_is_refused_before_its_body_is_read() {
+    let member = TestServer::start().await;
+    let socket = tokio::net::TcpStream::connect(("127.0.0.1", member.port)).await;
+    let mut socket = socket.expect("it listens");
+
+    let head = "PUT /kv/a?unknown HTTP/1.1\r\nHost: a\r\nContent-Length: 200000\r\n\r\n";
+    let next = testkit::http1::request("PUT /kv/a", "", "1");
+    let requests = [head, &"v".repeat(200_000), &next].concat();
+    socket.write_all(requests.as_bytes()).await.expect("the connection is open");
+
+    let mut responses = String::new();
+    socket.read_to_string(&mut responses).await.expect("the connection ends without an error");
+    assert!(responses.starts_with("HTTP/1.1 400"), "{responses}");
+    assert!(responses.contains("HTTP/1.1 204"), "{responses}");
 }
