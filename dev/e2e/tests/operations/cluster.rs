@@ -29,6 +29,7 @@
 //! | [`soak`] | all that leave the data alone, for minutes or hours: `cargo xtask soak` |
 //! | [`backups`] | killed leaders, while the backups must miss nothing |
 //! | [`alerts`] | one for each alert rule, while Prometheus watches |
+//! | [`diagnosis`] | one for each finding of `explain` |
 //! | [`local`] | none: `make cluster` |
 //!
 //! The tests wait for writes of the clients, not for time. If a test fails, it keeps the files and the logs of the members,
@@ -41,6 +42,7 @@ mod catch_up;
 mod clients;
 mod console;
 mod crashes;
+mod diagnosis;
 mod disks;
 #[cfg(feature = "rocksdb")]
 mod engine_files;
@@ -60,6 +62,7 @@ mod mixin;
 mod no_room;
 mod partitions;
 mod prometheus;
+mod queues;
 mod recovery;
 mod regions;
 pub(crate) mod repair_reports;
