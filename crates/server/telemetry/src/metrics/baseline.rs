@@ -9,8 +9,9 @@ use thread_group::Local;
 use super::{METRICS, last_hour};
 
 /// The oldest sample is between 60 and 90 seconds old: long enough to type a command, and short enough to see a remedy work.
-pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 const SAMPLE_COUNT: usize = 3;
+const _: () = assert!((last_hour::SAMPLES_MAX as u64 - 1) * SAMPLE_INTERVAL.as_secs() == 3600);
 
 static BASELINE: Local<Baseline> = Local::new(Baseline::default);
 

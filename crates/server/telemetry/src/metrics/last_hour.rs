@@ -1,6 +1,6 @@
 //! The counters of the last hour that the console draws as charts.
 //!
-//! This module has no timer. It takes its samples from what [`super::baseline`] gathers.
+//! This module has no timer. It takes its samples from what `baseline` gathers.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -9,11 +9,8 @@ use parking_lot::Mutex;
 use prometheus::proto::{Metric, MetricFamily};
 use thread_group::Local;
 
-use super::baseline::SAMPLE_INTERVAL;
-
 /// Both ends of each interval. A sample takes less than a kilobyte.
-const SAMPLES_MAX: usize = 121;
-const _: () = assert!((SAMPLES_MAX as u64 - 1) * SAMPLE_INTERVAL.as_secs() == 3600);
+pub(super) const SAMPLES_MAX: usize = 121;
 
 /// These methods wait on purpose, so their time is no latency.
 const WAITING_METHODS: [&str; 3] = ["Lock", "Campaign", "ClientList"];
