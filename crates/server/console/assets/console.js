@@ -1,5 +1,7 @@
 // What all pages have: keyboard shortcuts, copy buttons, countdowns, and a sign that a page is loading.
 
+import "./tables.js";
+
 /**
  * The first element that matches, which the server has rendered.
  * @param {string} selector
@@ -14,10 +16,11 @@ export function element(selector, within = document) {
 
 /**
  * @param {string} selector
+ * @param {ParentNode} within
  * @returns {HTMLElement[]}
  */
-export function elements(selector) {
-  return /** @type {HTMLElement[]} */ ([...document.querySelectorAll(selector)]);
+export function elements(selector, within = document) {
+  return /** @type {HTMLElement[]} */ ([...within.querySelectorAll(selector)]);
 }
 
 /** @param {number} step */
@@ -39,7 +42,7 @@ document.addEventListener("keydown", (event) => {
     event.preventDefault();
     const search = elements("input[type=search]")[0];
     if (search) search.focus();
-    else element("[data-shortcut=k]").click();
+    else elements("[data-shortcut=k]")[0]?.click();
   }
   lastKey = event.key;
 });

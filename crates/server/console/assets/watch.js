@@ -1,14 +1,17 @@
 // Fills the table of the watch page from server-sent events, newest first.
 
 import { element } from "./console.js";
+import { showRows } from "./tables.js";
 
 const ROWS_MAX = 500;
 
 /** @typedef {{ revision: number, isDelete: boolean, key: string, value: string }} Change */
 
 const [changes, state, pause, failure] = [element("#changes"), element("#state"), element("#pause"), element("#failure")];
-const rows = element("tbody", changes);
 const url = new URL(changes.dataset.source ?? "", location.href);
+
+/** @type {HTMLElement[]} The newest is the first. */
+let rows = [];
 
 /** @type {EventSource | undefined} Nothing during a pause. */
 let source;
@@ -53,7 +56,7 @@ function row({ revision, isDelete, key, value }) {
 function end(why) {
   source?.close();
   if (why) failure.textContent = why;
-  [failure.hidden, pause.hidden, changes.hidden] = [false, true, rows.children.length === 0];
+  [failure.hidden, pause.hidden, changes.hidden] = [false, true, rows.length === 0];
   showState("ended");
 }
 
@@ -63,9 +66,9 @@ function connect() {
   source.addEventListener("message", (event) => {
     showState("live");
     url.searchParams.set("from", String(Number(event.lastEventId) + 1));
-    rows.prepend(.../** @type {Change[]} */ (JSON.parse(event.data)).map(row));
-    while (rows.children.length > ROWS_MAX) rows.lastElementChild?.remove();
-    element(".empty", changes).hidden = rows.children.length > 0;
+    rows = [.../** @type {Change[]} */ (JSON.parse(event.data)).map(row), ...rows].slice(0, ROWS_MAX);
+    showRows(element("table", changes), rows);
+    element(".empty", changes).hidden = rows.length > 0;
   });
   source.addEventListener("failure", (event) => end(JSON.parse(event.data)));
   source.addEventListener("error", () => (source?.readyState === EventSource.CLOSED ? end() : showState("connecting")));

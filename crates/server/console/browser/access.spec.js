@@ -2,7 +2,9 @@
 
 const http = require("node:http");
 
-const { Cluster, expect, expectAccessible, press, test } = require("./cluster.js");
+const { Cluster, expect, expectAccessible, expectMenu, press, test } = require("./cluster.js");
+
+const PAGES = ["Overview", "Keys", "Changes", "Watch", "Leases", "Clients", "Users and roles", "Keyspaces", "Operations"];
 
 let cluster;
 test.afterEach(() => cluster.stop());
@@ -65,6 +67,9 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
   await press(page, "Overview");
   await expect(page.locator("#slow")).toContainText("Only users who may read all keys");
   await press(page, "Watch");
+  await press(page, "team/…");
+  await expect(page.getByRole("status")).toHaveText("live");
+  await page.goto(`${ui}/watch?prefix=private`);
   await expect(page.getByRole("alert")).toContainText("Your roles do not allow this.");
   for (const name of ["keys?value=hidden", "key?key=private", "value?key=private", "edit?key=private", "export", "users", "keyspaces"]) {
     expect((await page.request.get(`${ui}/${name}`)).status(), name).toBe(403);
@@ -92,6 +97,37 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
     await expect(page.locator("#who-can tbody tr")).toHaveText(users);
   }
   await expectAccessible(page);
+});
+
+test("the menu has only what the user may open", async ({ page }) => {
+  await start("--enable-console=on");
+  cluster.ctl("keyspace", "create", "shop");
+  cluster.ctl("lease", "grant", "600");
+  const lines = ["user add nobody:pw", "user add reader:pw", "role add all", "user grant-role reader all"];
+  lines.push("--keyspace=shop user add root:own", "--keyspace=shop auth enable");
+  for (const line of lines) cluster.ctl(...line.split(" "));
+  cluster.ctl("role", "grant-permission", "all", "read", "", "--prefix");
+  addUsers();
+
+  await page.goto(`${cluster.url(1)}/ui`);
+  for (const [user, count] of Object.entries({ nobody: 4, ada: 4, reader: 5 })) {
+    await expectMenu(page, []);
+    await logIn(page, user, "pw");
+    await expectMenu(page, PAGES.slice(0, count));
+    await page.goto(`${cluster.url(1)}/ui/leases`);
+    await expect(page.locator("th")).toHaveText(["Lease", "Keys", "Key count", "Granted", "Left"]);
+    await press(page, "Log out");
+  }
+
+  await page.goto(`${cluster.url(1)}/ui?keyspace=shop`);
+  await logIn(page, "root", "own");
+  await expectMenu(page, PAGES.filter((name) => name !== "Keyspaces"));
+
+  await page.goto(`${cluster.url(1)}/ui`);
+  await logIn(page, "root", "secret");
+  await expectMenu(page, PAGES);
+  await page.goto(`${cluster.url(1)}/ui?keyspace=shop`);
+  await expectMenu(page, PAGES);
 });
 
 test("the end of a login keeps the text of an edit", async ({ page }) => {
@@ -138,6 +174,7 @@ test("the flag turns the console off, or makes it read-only", async ({ page }) =
   cluster.ctl("put", "k", "v");
   await page.goto(`${cluster.url(1)}/ui/key?key=k`);
   await expect(page.locator(".title .button")).toHaveText(["Download"]);
+  await expectMenu(page, PAGES);
   const headers = { origin: cluster.url(1) };
   expect(await status("/ui/edit", headers, "key=k&text=new&base=2&step=save")).toBe(403);
   expect(await status("/ui/confirm", headers, "action=delete&key=k&revision=2")).toBe(403);

@@ -92,4 +92,13 @@ function press(within, name) {
   return within.getByRole("button", options).or(within.getByRole("link", options)).click();
 }
 
-module.exports = { Cluster, expect, expectAccessible, port, press, test };
+/** Expects the menu to have these pages, and each of them to open. */
+async function expectMenu(page, names) {
+  const links = page.locator("#menu a");
+  await expect(links).toHaveText(names);
+  for (const url of await links.evaluateAll((all) => all.map((it) => it.href))) {
+    expect((await page.request.get(url)).status(), url).toBe(200);
+  }
+}
+
+module.exports = { Cluster, expect, expectAccessible, expectMenu, port, press, test };

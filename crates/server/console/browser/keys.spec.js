@@ -130,9 +130,9 @@ test("the overview explains the alarms of a migration", async ({ page, request }
   for (const [number, words] of [[1000, "follows another one"], [1001, "taken over the leases"], [2, "A migration has moved the data"]]) {
     await alarm("ACTIVATE", number);
     await open(page, "");
-    await expect(page.locator("#verdict")).toContainText(words);
-    await expect(page.locator("#verdict")).not.toContainText("repair");
-    await expect(page.locator("#verdict a").first()).toHaveAttribute("href", /manual\?topic=migration\.md#/);
+    await expect(page.locator("#findings")).toContainText(words);
+    await expect(page.locator("#findings")).not.toContainText(/repair/i);
+    await expect(page.locator("#findings a").first()).toHaveAttribute("href", /monitoring\.md#alarms/);
     await alarm("DEACTIVATE", number);
   }
 });
@@ -290,7 +290,7 @@ test("a lease counts down, shows its keys and is revoked", async ({ page }) => {
   const countdown = page.locator("[data-seconds]");
   await expect(countdown).not.toHaveText(`${await countdown.getAttribute("data-seconds")} s`);
   await expectAccessible(page);
-  await names(page).click();
+  await names(page).first().click();
   await expect(names(page)).toHaveText(["held"]);
   await press(page, "Revoke");
   await press(page, "Revoke");

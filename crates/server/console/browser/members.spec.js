@@ -1,6 +1,6 @@
 // The overview and the operations, on a cluster of three.
 
-const { Cluster, expect, expectAccessible, press, test } = require("./cluster.js");
+const { Cluster, expect, expectAccessible, expectMenu, press, test } = require("./cluster.js");
 
 let cluster;
 test.beforeEach(async () => (cluster = await Cluster.start(3, (number) => [`--region=${["east", "west", "north"][number - 1]}`])));
@@ -45,8 +45,8 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await expect(page.locator("#findings")).toContainText(`m${first} does not answer`);
   await expect.poll(() => leader(page)).not.toBe(first);
   await expect(page.locator("#findings")).not.toContainText(/`|docs\//);
-  await page.locator("#findings").getByRole("link", { name: "Replace a member" }).first().click();
-  await expect(page.locator(":target")).toHaveText("Replace a member");
+  await page.locator("#findings").getByRole("link", { name: "Repair a cluster" }).first().click();
+  await expect(page.locator(":target")).toHaveText("Repair a cluster");
   await expectAccessible(page);
 
   await press(page, "Operations");
@@ -63,10 +63,19 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await press(page, "Overview");
   await expect(verdict(page)).toContainText("No quorum");
   await expect(page.getByRole("note")).toContainText(`own copy of the member m${own}`);
-  await expect(verdict(page).locator("code")).toHaveText("metastorectl recover");
+  await expect(page.locator("#findings li").first()).toContainText("quorum");
   await expect(page.locator("#members")).toContainText("no quorum, at revision");
   await expect(page.locator("#members .good")).toHaveCount(0);
-  await press(page, "Keys");
+  await expectMenu(page, ["Overview", "Keys", "Changes", "Clients", "Users and roles", "Keyspaces", "Operations"]);
+  await expect(page.locator("#findings li").first()).toBeInViewport();
+
+  // The mark makes the card differ, so that the next refresh replaces it.
+  await page.locator("#findings summary").first().click();
+  await page.evaluate(() => document.getElementById("findings").classList.add("old"));
+  await expect(page.locator("#findings.old")).toHaveCount(0);
+  await expect(page.locator("#findings details li").first()).toBeVisible();
+
+  await press(page.locator("#menu"), "Keys");
   await expect(page.locator("tbody tr")).toContainText(["before"]);
   await expect(page.locator(".title .button")).toHaveText(["Deleted keys", "Export"]);
   await expectAccessible(page);

@@ -13,13 +13,15 @@ test("a deleted prefix is found and restored, except for a key that changes afte
   await press(page, "Deleted keys");
   await expect(page.locator("tbody tr")).toHaveText([/DELETE 150app\/<b>…/]);
   await expectAccessible(page);
-  await press(page, "Restore");
+  await press(page, "Undo");
+  await expect(page).toHaveTitle(/^Undo/);
+  await expect(page.getByRole("button", { name: "Undo" })).toBeInViewport();
   await expect(page.locator("#summary")).toContainText("150 to create, 0 to change, 0 to delete");
   await expectAccessible(page);
 
   cluster.ctl("put", "app/<b>7", "newer");
-  await press(page, "Restore");
-  await expect(page.getByRole("status")).toHaveText("Keys restored: 149");
+  await press(page, "Undo");
+  await expect(page.getByRole("status")).toHaveText("Keys whose change was undone: 149");
   await expect(page.locator("tbody tr")).toHaveText([/app\/<b>7It was changed after the preview/]);
   expect(["app/<b>6", "app/<b>7"].map((key) => cluster.value(key).toString())).toEqual(["good", "newer"]);
 });
@@ -57,10 +59,10 @@ test("the button of a change restores only its keys, unless they were changed ag
   await checkbox.check();
   await press(page, "Show");
   await expect(page).toHaveURL(/deletions=on/);
-  await press(page.locator("tbody tr").first(), "Restore");
+  await press(page.locator("tbody tr").first(), "Undo");
   await expect(page.locator("tbody tr")).toHaveText(["changed againy/1", "createx/1", "createz/1"]);
-  await press(page, "Restore");
-  await expect(page.getByRole("status")).toHaveText("Keys restored: 2");
+  await press(page, "Undo");
+  await expect(page.getByRole("status")).toHaveText("Keys whose change was undone: 2");
   expect(keys.map((key) => cluster.value(key).toString())).toEqual(["old", "new", "old", "new"]);
 });
 

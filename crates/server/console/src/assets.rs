@@ -10,12 +10,14 @@ use crate::session::guard;
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Name, content type and content.
-const ASSETS: [(&str, &str, &str); 6] = [
+const ASSETS: [(&str, &str, &str); 8] = [
     ("console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
+    ("charts.js", SCRIPT, include_str!("../assets/charts.js")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
     ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
     ("slash.js", SCRIPT, include_str!("../assets/slash.js")),
+    ("tables.js", SCRIPT, include_str!("../assets/tables.js")),
     ("watch.js", SCRIPT, include_str!("../assets/watch.js")),
 ];
 

@@ -12,7 +12,7 @@
 //! | `formats` | keys and values as text |
 //!
 //! `maud` escapes all text. `GET` changes nothing. All URLs are relative, because a proxy may serve the console under any path.
-//! The modules in `assets` only keep pages live, and add keyboard shortcuts.
+//! The modules in `assets` only keep pages live, draw charts, sort tables, and add keyboard shortcuts.
 
 mod assets;
 mod formats;
@@ -132,7 +132,7 @@ async fn page(visit: &Visit, method: &Method) -> Result<Response> {
         ("GET", "export") => pages::download::export(visit).await,
         ("GET", "value") => pages::download::value(visit).await,
         ("POST", "snapshot") => pages::download::snapshot(visit).await,
-        ("GET", "watch") => Ok(pages::watch::page(visit)),
+        ("GET", "watch") => Ok(pages::watch::page(visit).await),
         ("GET", "events") => pages::watch::events(visit).await,
         ("GET", "leases") => pages::leases::list(visit).await,
         ("GET", "lease") => pages::leases::show(visit).await,

@@ -2,17 +2,18 @@
 //!
 //! | files | job |
 //! |---|---|
-//! | [`overview`], `upkeep`, [`operations`], [`clients`], [`keyspaces`] | the cluster |
-//! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], [`download`] | the data |
+//! | [`overview`], `findings`, `charts`, `upkeep`, [`operations`], [`clients`], [`keyspaces`] | the cluster |
+//! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], `holders`, [`download`] | the data |
 //! | [`changes`], [`history`], [`restore`], `store` | undo, by the code of the crate `key-tools` |
 //! | [`users`], [`login`] | users and roles |
 //! | [`confirm`], `action` | the changes that need a confirmation |
 //! | [`manual`] | the pages of the manual that findings link to |
 //! | [`error_page`] | the page for a problem |
-//! | `layout`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, the equivalent command, differences, lists of keys, the table of members |
+//! | `layout`, `menu`, `table`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, its menu, tables, the equivalent command, differences, lists of keys, the table of members |
 
 mod action;
 pub(crate) mod changes;
+mod charts;
 pub(crate) mod clients;
 mod command;
 pub(crate) mod confirm;
@@ -22,6 +23,7 @@ pub(crate) mod edit;
 pub(crate) mod error_page;
 mod findings;
 pub(crate) mod history;
+mod holders;
 pub(crate) mod key;
 pub(crate) mod keys;
 pub(crate) mod keyspaces;
@@ -31,10 +33,12 @@ mod listing;
 pub(crate) mod login;
 pub(crate) mod manual;
 mod members;
+mod menu;
 pub(crate) mod operations;
 pub(crate) mod overview;
 pub(crate) mod restore;
 mod store;
+mod table;
 mod upkeep;
 pub(crate) mod users;
 pub(crate) mod watch;

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use api::EtcdError;
 use axum::response::Response;
 use key_tools::changes::{Change, Search};
 use key_tools::readable::Readable;
@@ -11,20 +12,25 @@ use state::Revision;
 
 use super::command::Command;
 use super::layout::{self, count};
-use super::users;
+use super::{table, users};
 use crate::formats::escaped::escape;
-use crate::{Result, Visit};
+use crate::{Problem, Result, Visit};
 
 const PAGE_CHANGES: usize = 50;
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let (prefix, only_deletions) = (visit.bytes("prefix"), visit.has("deletions"));
-    let search = Search {
-        keys: readable(visit, Selection::Prefix(prefix.clone())).await?,
-        changes_max: PAGE_CHANGES,
-        only_deletions,
-        until: visit.number("until")?,
+    let title = visit.t("Changes", "变更记录");
+    let keys = match readable(visit, Selection::Prefix(prefix.clone())).await {
+        Err(Problem::Api(EtcdError::PermissionDenied)) if prefix.is_empty() => {
+            let own = users::own_permissions(visit, "keys").await;
+            return Ok(layout::page(visit, title, html! { h1 { (title) } (own) }));
+        }
+        keys => keys?,
     };
+
+    let search =
+        Search { keys, changes_max: PAGE_CHANGES, only_deletions, until: visit.number("until")? };
     let recent = search.run(visit).await?;
     let fields = html! {
         label.wide { (visit.t("Prefix", "前缀")) input.key name="prefix" value=(visit.text("prefix")); }
@@ -32,11 +38,11 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         button { (visit.t("Show", "查看")) }
     };
     let headings = visit.t(
-        ["#Revision", "Time", "Change", "Key", "Undo"],
-        ["#修订号", "时间", "变更", "键", "撤销"],
+        ["#Revision", "Time", "Change", "Key", "!Action"],
+        ["#修订号", "时间", "变更", "键", "!操作"],
     );
+    let headings = &headings[..headings.len() - usize::from(!visit.is_writable())];
     let rows = html! { @for change in recent.changes.iter().rev() { (row(visit, change)) } };
-    let title = visit.t("Changes", "变更记录");
     let content = html! {
         h1 { (title) }
         (layout::filter_form(visit, "changes", fields))
@@ -44,7 +50,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         section.card.flush {
             @if recent.changes.is_empty() {
                 (layout::empty(visit.t("The history has no such change.", "历史中没有此类变更。")))
-            } @else { (layout::table(&headings, rows)) }
+            } @else { (table::page(visit, headings, rows, recent.has_older || search.until.is_some())) }
         }
         @if let Some(oldest) = recent.changes.first().filter(|_| recent.has_older) {
             p { a.button href=(visit.link_here(&[("until", &(oldest.first_revision - 1).to_string())])) {
@@ -91,15 +97,15 @@ fn row(visit: &Visit, change: &Change) -> Markup {
     ];
     html! { tr {
         td.number { (first_revision) @if last_revision > first_revision { "–" (last_revision) } }
-        td { (time(visit, *first_revision)) }
+        td data-value=(first_revision) { (time(visit, *first_revision)) }
         td {
             @if *puts > 0 { span.badge.good { "PUT" @if !is_single { " " (count(puts)) } } " " }
             @if *deletions > 0 { span.badge.bad { "DELETE" @if !is_single { " " (count(deletions)) } } }
         }
         td { (layout::key_link("", prefix, prefix, link)) @if !is_single { "…" } }
-        td { @if visit.is_writable() {
+        @if visit.is_writable() { td {
             a.button href=(visit.link("restore", &undo)) {
-                (visit.t("Restore", "恢复"))
+                (visit.t("Undo", "撤销"))
             }
         } }
     } }

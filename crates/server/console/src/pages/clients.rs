@@ -3,10 +3,13 @@
 use axum::response::Response;
 use key_tools::clients::{byte_rate, identity, range};
 use maud::{Markup, html};
-use metastore_proto::metastore::v1::{ClientActivity, ClientLease, ClientListRequest, ClientOrder};
+use metastore_proto::metastore::v1::{
+    ClientActivity, ClientLease, ClientListRequest, ClientListResponse, ClientOrder,
+};
 
 use super::command::Command;
 use super::layout::{self, count};
+use super::table;
 use crate::formats::escaped::escape;
 use crate::{Problem, Result, Visit};
 
@@ -61,22 +64,26 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             (count(list.count))
         } }
         (filter(visit, sort))
-        @for member in &list.missing {
-            p.notice role="note" {
-                (visit.t("The clients of this member are missing: ", "缺少此成员的客户端："))
-                strong { (escape(member.name.as_bytes())) } " (" (member.reason) ")"
-            }
-        }
-        section.card.flush {
+        (missing_members(visit, &list))
+        section #clients .card.flush {
             @if list.clients.is_empty() {
                 (layout::empty(visit.t("No client was found.", "未找到客户端。")))
             } @else {
-                (layout::table(&headings(visit), rows))
+                (table::page(visit, &headings(visit), rows, list.count > u64::from(PAGE_CLIENTS)))
             }
         }
         @if let Some(command) = &command { (command.show(visit)) }
     };
     Ok(layout::page(visit, title, content))
+}
+
+pub(super) fn missing_members(visit: &Visit, list: &ClientListResponse) -> Markup {
+    html! { @for member in &list.missing {
+        p.notice role="note" {
+            (visit.t("The clients of this member are missing: ", "缺少此成员的客户端："))
+            strong { (escape(member.name.as_bytes())) } " (" (member.reason) ")"
+        }
+    } }
 }
 
 fn headings(visit: &Visit) -> [&'static str; 10] {
@@ -126,7 +133,7 @@ fn filter(visit: &Visit, sort: &str) -> Markup {
 
 fn row(visit: &Visit, client: &ClientActivity) -> Markup {
     html! { tr {
-        td {
+        td.client {
             code { (client.address) }
             @if client.closed_connections > 0 {
                 " " span.badge { (count(client.closed_connections)) (visit.t(" closed", " 个已关闭")) }
@@ -137,8 +144,8 @@ fn row(visit: &Visit, client: &ClientActivity) -> Markup {
         td { (client.keyspace) }
         td { (escape(client.member.as_bytes())) }
         td.number { (format!("{:.1}", client.requests_per_second)) }
-        td.number { (byte_rate(client.read_bytes_per_second)) }
-        td.number { (byte_rate(client.written_bytes_per_second)) }
+        td.number data-value=(client.read_bytes_per_second) { (byte_rate(client.read_bytes_per_second)) }
+        td.number data-value=(client.written_bytes_per_second) { (byte_rate(client.written_bytes_per_second)) }
         td.number { (count(client.watcher_count)) }
         td.number { (count(client.lag)) }
         td.number { (count(client.lease_count)) }

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use super::command::Command;
 use super::layout::{self, count};
 use super::listing::{self, Entry, Listing, Scope};
-use super::users;
+use super::{table, users};
 use crate::formats::escaped::{cut, escape};
 use crate::{Problem, Result, Visit};
 
@@ -79,10 +79,16 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         true => scope.search(visit, &in_key, &in_value).await,
         false => scope.folder(visit, &tree.separator).await,
     };
+    // The buttons apply to the prefix, and would ignore a search.
+    let has_all = !is_search && listing.is_ok();
     let (status, found) = match listing {
         Ok(listing) => (http::StatusCode::OK, entries(&tree, &prefix, &listing, is_search)),
+        // The menu leads here, so the visitor has not asked for anything forbidden.
+        Err(Problem::Api(EtcdError::PermissionDenied)) if prefix.is_empty() && !is_search => {
+            (http::StatusCode::OK, users::own_permissions(visit, "keys").await)
+        }
         Err(problem @ Problem::Api(EtcdError::PermissionDenied)) => {
-            let own = users::own_permissions(visit).await;
+            let own = users::own_permissions(visit, "keys").await;
             (
                 problem.status(),
                 html! { p.notice.bad role="alert" { (problem.text(visit.is_chinese)) } (own) },
@@ -91,8 +97,6 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         Err(problem) => return Err(problem),
     };
     let (title, prefix_text) = (visit.t("Keys", "键"), escape(&prefix));
-    // These apply to the prefix, and would ignore a search.
-    let has_all = !is_search && status.is_success();
     let content = html! {
         div.title {
             h1 { (title) }
@@ -146,7 +150,7 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
     let rows = html! { @for entry in &listing.entries { tr { @match entry {
         Entry::Folder(folder, keys) => {
             td { (link("folder", "keys", "prefix", folder)) }
-            td.muted colspan="3" { @if let Some(keys) = keys {
+            td.muted colspan="3" data-value=[keys] { @if let Some(keys) = keys {
                 (count(keys)) (visit.t(if *keys == 1 { " key" } else { " keys" }, " 个键"))
             } }
         }
@@ -156,7 +160,7 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
                 @if kv.lease != 0 { " " span.badge { (visit.t("lease", "租约")) } }
             }
             td.preview { (preview.text) }
-            td.number { (conventions::size(preview.value_bytes)) }
+            td.number data-value=(preview.value_bytes) { (conventions::size(preview.value_bytes)) }
             td.number { (kv.mod_revision) }
         }
     } } } };
@@ -165,7 +169,7 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
     html! {
         section.card.flush {
             @if !listing.entries.is_empty() {
-                (layout::table(&headings, rows))
+                (table::page(visit, &headings, rows, listing.next.is_some() || visit.has("from")))
             } @else if is_search && listing.next.is_some() {
                 (layout::empty(visit.t("No match so far. The search has not reached the last key.", "目前没有匹配项。搜索尚未到达最后一个键。")))
             } @else if is_search {

@@ -5,6 +5,7 @@ use maud::html;
 
 use super::command::Command;
 use super::layout::{self, count};
+use super::table;
 use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
@@ -16,7 +17,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             @for alarm in &keyspace.alarms { " " span.badge.bad { (alarm) } }
             @if keyspace.is_restoring { " " span.badge { (visit.t("being restored", "恢复中")) } }
         }
-        td { (layout::usage(visit, keyspace.size_bytes, quota.unwrap_or(0))) }
+        td.usage data-value=(keyspace.size_bytes) { (layout::usage(visit, keyspace.size_bytes, quota.unwrap_or(0))) }
         td.number { (count(keyspace.keys)) }
         td.number { (count(keyspace.leases)) }
         td.number { (keyspace.revision) }
@@ -29,11 +30,11 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let content = html! {
         h1 { (title) }
         section.card.flush {
-            (layout::table(&headings, rows))
+            (table::whole(&headings, rows))
             @if keyspaces.len() == 1 {
                 (layout::empty(visit.t(
-                    "metastorectl keyspace create NAME adds an isolated store to this cluster.",
-                    "metastorectl keyspace create NAME 可在此集群中添加一个隔离的存储。",
+                    "`metastorectl keyspace create NAME` adds an isolated store to this cluster.",
+                    "`metastorectl keyspace create NAME` 可在此集群中添加一个隔离的存储。",
                 )))
             }
         }

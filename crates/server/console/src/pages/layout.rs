@@ -6,36 +6,14 @@ use bytes::Bytes;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
+use super::menu;
 use crate::Visit;
 use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
 use crate::formats::value;
 use crate::session::visit::PROOF;
 
-/// A page of the navigation.
-struct Section {
-    page: &'static str,
-    /// The other pages that belong to it.
-    others: &'static [&'static str],
-    /// The key that leads to it, after `g`.
-    shortcut: &'static str,
-    english: &'static str,
-    chinese: &'static str,
-}
-
-#[rustfmt::skip]
-const SECTIONS: [Section; 9] = [
-    Section { page: "", others: &[], shortcut: "o", english: "Overview", chinese: "概览" },
-    Section { page: "keys", others: &["key", "edit", "history"], shortcut: "k", english: "Keys", chinese: "键" },
-    Section { page: "changes", others: &["restore"], shortcut: "c", english: "Changes", chinese: "变更记录" },
-    Section { page: "watch", others: &[], shortcut: "w", english: "Watch", chinese: "监听" },
-    Section { page: "leases", others: &["lease"], shortcut: "l", english: "Leases", chinese: "租约" },
-    Section { page: "clients", others: &[], shortcut: "i", english: "Clients", chinese: "客户端" },
-    Section { page: "users", others: &[], shortcut: "u", english: "Users and roles", chinese: "用户与角色" },
-    Section { page: "keyspaces", others: &[], shortcut: "s", english: "Keyspaces", chinese: "键空间" },
-    Section { page: "operations", others: &[], shortcut: "m", english: "Operations", chinese: "运维" },
-];
-
 pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
+    let sections = menu::sections(visit);
     let page = html! {
         (DOCTYPE)
         html lang=(visit.t("en", "zh-CN")) data-theme=[visit.preference("theme")] {
@@ -50,9 +28,9 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
             }
             body {
                 a.skip href="#content" { (visit.t("Skip to the content", "跳到正文")) }
-                (sidebar(visit))
+                (sidebar(visit, menu::links(visit, &sections)))
                 main #content { div #own-copy data-live { (own_copy(visit)) } (content) }
-                (shortcuts(visit))
+                (menu::shortcuts(visit, &sections))
             }
         }
     };
@@ -85,26 +63,14 @@ fn own_copy(visit: &Visit) -> Markup {
     } }
 }
 
-fn sidebar(visit: &Visit) -> Markup {
-    let page = visit.page.as_str();
+fn sidebar(visit: &Visit, menu: Markup) -> Markup {
     html! {
         header.side {
             a.brand href=(visit.url("", [])) { img src=(visit.url("assets/icon.svg", [])) alt="" width="26" height="26"; "MetaStore" }
             @if let Some(name) = visit.caller.notes.tenant() {
                 p.scope { (visit.t("Keyspace", "键空间")) " " strong { (name) } }
             }
-            nav aria-label=(visit.t("Pages", "页面")) {
-                // The list of keyspaces is a page of `default`, which a tenant's port or certificate does not reach.
-                @let is_tenant = visit.caller.notes.tenant().is_some() && !visit.has("keyspace");
-                @for section in SECTIONS.iter().filter(|it| it.page != "keyspaces" || !is_tenant) {
-                    @let is_current = section.page == page || section.others.contains(&page);
-                    @let url = if section.page == "keyspaces" { visit.url("keyspaces", []) } else { visit.link(section.page, &[]) };
-                    a href=(url) data-shortcut=(section.shortcut)
-                        aria-current=[is_current.then_some("page")] {
-                        (visit.t(section.english, section.chinese))
-                    }
-                }
-            }
+            (menu)
             div.settings {
                 @if !visit.is_writable() && !visit.is_own_copy() { span.badge { (visit.t("read-only", "只读")) } }
                 @if let Some(user) = &visit.user { strong { (user) } }
@@ -119,19 +85,6 @@ fn sidebar(visit: &Visit) -> Markup {
                 a.to-light href=(visit.link_here(&[("theme", "light")])) { (visit.t("Light", "浅色")) }
                 button.plain popovertarget="shortcuts" { (visit.t("Shortcuts", "快捷键")) }
             }
-        }
-    }
-}
-
-fn shortcuts(visit: &Visit) -> Markup {
-    html! {
-        dl #shortcuts .card popover {
-            dt { kbd { "/" } } dd { (visit.t("Search", "搜索")) }
-            dt { kbd { "j" } " " kbd { "k" } } dd { (visit.t("Next and previous row", "下一行、上一行")) }
-            @for section in &SECTIONS {
-                dt { kbd { "g" } " " kbd { (section.shortcut) } } dd { (visit.t(section.english, section.chinese)) }
-            }
-            dt { kbd { "?" } } dd { (visit.t("This list", "此列表")) }
         }
     }
 }
@@ -168,18 +121,6 @@ pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Markup) -> Markup {
     }
 }
 
-/// A table that scrolls sideways in a narrow window. A heading with `#` in front is that of numbers.
-pub(crate) fn table(headings: &[&str], rows: Markup) -> Markup {
-    html! {
-        div.scroll tabindex="0" { table {
-            thead { tr { @for heading in headings {
-                th.number[heading.starts_with('#')] scope="col" { (heading.trim_start_matches('#')) }
-            } } }
-            tbody { (rows) }
-        } }
-    }
-}
-
 /// A link to a key, or to a folder. `name` is its end, and `url` is not called if the key is too long.
 pub(crate) fn key_link(
     class: &str,
@@ -196,7 +137,14 @@ pub(crate) fn key_link(
 
 /// Says that there is nothing to show, and how to change that.
 pub(crate) fn empty(text: &str) -> Markup {
-    html! { p.empty { (text) } }
+    html! { p.empty { (with_code(text)) } }
+}
+
+/// Shows the parts between backticks as code. The text must not quote users.
+pub(crate) fn with_code(text: &str) -> Markup {
+    html! { @for (index, part) in text.split('`').enumerate() {
+        @if index % 2 == 1 { code { (part) } } @else { (part) }
+    } }
 }
 
 /// A number with commas between its thousands.

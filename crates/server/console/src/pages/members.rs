@@ -8,7 +8,8 @@ use metastore_proto::metastore::v1::{
     CatchUp, MemberProgress, RegionMember, RegionStatusRequest, RegionStatusResponse,
 };
 
-use super::layout::{self, count};
+use super::layout::count;
+use super::table;
 use crate::{Problem, Result, Visit};
 
 pub(crate) struct Members(pub(crate) RegionStatusResponse);
@@ -82,8 +83,9 @@ impl Members {
                 Role::Standby => span.badge { (visit.t("standby", "备用")) },
                 Role::Learner => span.badge { (visit.t("learner", "学习者")) },
             } }
-            td { (State::of(member, has_quorum).show(visit)) }
-            td.key.muted.address { (member.client_urls.join(" ")) }
+            @let state = State::of(member, has_quorum);
+            td data-value=(state.lag()) { (state.show(visit)) }
+            td.key.muted.address { (member.client_urls.join("\n")) }
             @if heading.is_some() { td { div.actions { (actions(member)) } } }
         } } };
         let headings = visit.t(
@@ -92,7 +94,7 @@ impl Members {
         );
         let headings: Vec<&str> =
             headings.into_iter().skip(usize::from(!has_regions)).chain(heading).collect();
-        layout::table(&headings, rows)
+        table::whole(&headings, rows)
     }
 }
 
@@ -120,6 +122,15 @@ impl<'a> State<'a> {
             _ if !has_quorum => State::WithoutQuorum { revision: progress.revision },
             _ if !is_alive(member) => State::Disconnected,
             _ => State::Following(progress),
+        }
+    }
+
+    /// What the column sorts by. An unknown lag counts as the largest.
+    fn lag(&self) -> String {
+        match self {
+            State::Following(progress) => progress.lag_revisions.to_string(),
+            State::CatchingUp(catch_up) => catch_up.entries_behind.to_string(),
+            _ => u64::MAX.to_string(),
         }
     }
 

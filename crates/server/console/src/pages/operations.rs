@@ -69,7 +69,7 @@ fn member_sections(visit: &Visit, members: &Members) -> Markup {
     html! {
         section.card {
             h2 { (visit.t("Members", "成员")) }
-            (members.table(visit, visit.is_writable().then(|| visit.t("Actions", "操作")), actions))
+            (members.table(visit, visit.is_writable().then(|| visit.t("!Actions", "!操作")), actions))
         }
         @if visit.is_writable() { section.card {
             h2 { (visit.t("Add a member", "添加成员")) }

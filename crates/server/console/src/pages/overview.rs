@@ -1,19 +1,19 @@
-//! The state of the cluster at a glance. `overview.js` fetches this page again and again, replaces the parts that are marked
-//! `data-live`, and draws the charts from the counters in `#counters`.
+//! The state of the cluster at a glance. `overview.js` fetches this page again and again, and
+//! replaces the parts that are marked `data-live`.
 
 use std::time::Duration;
 
 use api::MemberStatus;
 use axum::response::Response;
-use key_tools::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use key_tools::metrics::Metrics;
 use maud::{Markup, html};
 use prometheus::TextEncoder;
+use prometheus::proto::MetricFamily;
 use telemetry::metrics::METRICS;
 
 use super::layout::{self, count};
 use super::members::Members;
-use super::{findings, upkeep};
+use super::{charts, findings, table, upkeep};
 use crate::formats::escaped::escape;
 use crate::{Result, Visit};
 
@@ -24,10 +24,11 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let status = visit.api.status(&visit.caller).await?.outcome;
     // A tenant sees neither the members nor their metrics.
     let cluster = match visit.api.keyspace().is_default() {
-        true => Some((Members::ask(visit).await?, metrics())),
+        true => Some((Members::ask(visit).await?, METRICS.gather())),
         false => None,
     };
-    let known = cluster.as_ref().map(|(members, metrics)| (members, metrics));
+    let metrics = cluster.as_ref().map(|(_, metrics)| parse(metrics));
+    let known = cluster.as_ref().map(|(members, _)| members).zip(metrics.as_ref());
     let sections = findings::sections(visit, &status, known).await;
     let title = visit.t("Overview", "概览");
     let content = html! {
@@ -36,16 +37,16 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             "此页面不是最新的：成员没有响应。页面会继续重试，您也可以打开其他成员的控制台。",
         )) }
         div #verdict data-live { (sections.verdict) }
-        @if cluster.is_some() { section #findings .card data-live { (sections.findings) } }
+        section #findings .card data-live { (sections.findings) }
+        div #notes data-live { (sections.notes) }
         div #figures data-live { (figures(visit, &status)) }
         @if let Some((members, metrics)) = &cluster {
-            (charts(visit, metrics))
+            (charts::show(visit, metrics))
             section #members .card data-live {
                 h2 { (visit.t("Members", "成员")) }
                 (members.table(visit, None, |_| html! {}))
             }
             div #upkeep .charts data-live { (upkeep::cards(visit, members)) }
-            div #repairs data-live { (sections.repairs) }
             section #prefixes .card data-live { (prefixes(visit)) }
         }
         section #slow .card data-live { (slow_calls(visit)) }
@@ -54,8 +55,8 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-fn metrics() -> Metrics {
-    Metrics::parse(&TextEncoder::new().encode_to_string(&METRICS.gather()).unwrap_or_default())
+fn parse(metrics: &[MetricFamily]) -> Metrics {
+    Metrics::parse(&TextEncoder::new().encode_to_string(metrics).unwrap_or_default())
 }
 
 fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
@@ -72,28 +73,6 @@ fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
         div { dt { (visit.t("Revision", "修订号")) } dd { (count(visit.api.header().revision)) } }
         @for (name, value) in counts { @if let Some(value) = value { div { dt { (name) } dd { (count(value)) } } } }
     } }
-}
-
-fn charts(visit: &Visit, metrics: &Metrics) -> Markup {
-    // JSON has no infinity: the last bound becomes null.
-    let counters = serde_json::json!({
-        "calls": metrics.buckets(CALLS, SINGLE_CALLS),
-        "syncs": metrics.buckets(SYNCS, ""),
-    });
-    let charts = [
-        ("rate", visit.t("Requests per second", "每秒请求数")),
-        ("latency", visit.t("Request latency, p99", "请求延迟 p99")),
-        ("sync", visit.t("Log sync, p99", "日志同步 p99")),
-    ];
-    html! {
-        div #counters data-live data-counters=(counters) hidden {}
-        div.charts { @for (id, name) in charts {
-            figure.card id=(id) {
-                figcaption { (name) small data-peak=(visit.t("peak", "峰值")) {} output { (visit.t("measuring…", "测量中…")) } }
-                svg viewBox="0 0 300 64" preserveAspectRatio="none" aria-hidden="true" { polygon {} polyline {} }
-            }
-        } }
-    }
 }
 
 /// What stands in place of a table that shows keys.
@@ -116,7 +95,7 @@ fn prefixes(visit: &Visit) -> Markup {
         @if prefixes.is_empty() {
             (nothing_or_hidden(visit, visit.t("Too few requests so far. Only a sample is counted.", "目前请求太少。这里只统计抽样。")))
         } @else {
-            (layout::table(&visit.t(["Prefix", "#Requests since startup"], ["前缀", "#启动以来的请求"]), rows))
+            (table::page(visit, &visit.t(["Prefix", "#Requests since startup"], ["前缀", "#启动以来的请求"]), rows, prefixes.len() > PREFIXES_SHOWN))
         }
     }
 }
@@ -135,11 +114,11 @@ fn slow_calls(visit: &Visit) -> Markup {
         h2 { (visit.t("Slow requests", "慢请求")) }
         @if calls.is_empty() {
             (nothing_or_hidden(visit, visit.t(
-                "No call has taken longer than --warning-unary-request-duration.",
-                "没有调用超过 --warning-unary-request-duration。",
+                "No call has taken longer than `--warning-unary-request-duration`.",
+                "没有调用超过 `--warning-unary-request-duration`。",
             )))
         } @else {
-            (layout::table(&visit.t(["Call", "Keys", "Stages", "#Time", "#Ago"], ["调用", "键", "阶段", "#耗时", "#距今"]), rows))
+            (table::page(visit, &visit.t(["Call", "Keys", "Stages", "#Time", "#Ago"], ["调用", "键", "阶段", "#耗时", "#距今"]), rows, calls.len() > SLOW_CALLS_SHOWN))
         }
     }
 }

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 
 use super::command::Command;
 use super::layout::{self, count};
-use super::{changes, diff};
+use super::{changes, diff, table};
 use crate::formats::escaped::escape;
 use crate::{Problem, Result, Visit};
 
@@ -105,6 +105,13 @@ impl Request {
         }
     }
 
+    fn title(&self, visit: &Visit) -> &'static str {
+        match self.undone {
+            Some(_) => visit.t("Undo", "撤销"),
+            None => visit.t("Restore", "恢复"),
+        }
+    }
+
     fn heading(&self, visit: &Visit) -> Markup {
         if let Some(revisions) = self.undone {
             return html! { h1 { (visit.t("Undo the change ", "撤销变更 ")) (revisions.to_string()) } };
@@ -163,16 +170,16 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         }
     }
     let listed: Vec<Markup> = excerpt.lines().into_iter().cloned().collect();
-    let (title, revision) = (visit.t("Restore", "恢复"), request.revision.to_string());
+    let (title, revision) = (request.title(visit), request.revision.to_string());
     let content = html! {
         (request.heading(visit))
-        section.card {
+        section #plan .card {
             h2 { (visit.t("What will change", "将要进行的更改")) }
             (summary(visit, &request, counts))
             (changes::narrowing_note(visit, &request.readable))
             @if let Some(difference) = difference { (difference) }
             @if !listed.is_empty() {
-                (layout::table(&visit.t(["Change", "Key"], ["变更", "键"]), html! { @for row in &listed { (row) } }))
+                (table::page(visit, &visit.t(["Change", "Key"], ["变更", "键"]), html! { @for row in &listed { (row) } }, excerpt.omitted() > 0))
             }
             @if excerpt.omitted() > 0 {
                 p.muted { (visit.t("Keys that are not listed: ", "未列出的键：")) (count(excerpt.omitted())) }
@@ -265,20 +272,24 @@ pub(crate) async fn submit(visit: &Visit) -> Result<Response> {
         Ok(()) if rejected > 0 => StatusCode::CONFLICT,
         Ok(()) => StatusCode::OK,
     };
+    let written = match request.undone {
+        Some(_) => visit.t("Keys whose change was undone: ", "已撤销变更的键："),
+        None => visit.t("Keys restored: ", "已恢复的键："),
+    };
     let content = html! { section.card.dialog {
         (request.heading(visit))
         @if let Err(problem) = &result { p.notice.bad role="alert" { (problem.text(visit.is_chinese)) } }
-        p.notice.good[status.is_success()] role="status" { (visit.t("Keys restored: ", "已恢复的键：")) (count(outcome.written)) }
+        p.notice.good[status.is_success()] role="status" { (written) (count(outcome.written)) }
         @if rejected > 0 {
             p.notice.bad role="alert" { (visit.t("Keys that were left alone: ", "未恢复的键：")) (count(rejected)) }
-            (layout::table(&visit.t(["Key", "Reason"], ["键", "原因"]), html! { @for row in &listed { (row) } }))
+            (table::page(visit, &visit.t(["Key", "Reason"], ["键", "原因"]), html! { @for row in &listed { (row) } }, rejected > listed.len()))
         }
         p.actions {
             a.button href=(request.link(visit)) { (visit.t("Back", "返回")) }
             @if !status.is_success() { a href=(visit.link_here(&[])) { (visit.t("See what still differs", "查看仍有差异的键")) } }
         }
     } };
-    Ok(layout::with_status(status, layout::page(visit, visit.t("Restore", "恢复"), content)))
+    Ok(layout::with_status(status, layout::page(visit, request.title(visit), content)))
 }
 
 fn rejected_row(visit: &Visit, key: &Bytes, why: Rejection) -> Markup {

@@ -10,7 +10,7 @@ use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
 
 use super::command::Command;
-use super::layout;
+use super::{layout, table};
 use crate::formats::escaped::escape;
 use crate::{Result, Visit};
 
@@ -42,31 +42,31 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         roles.insert(name, permissions);
     }
     let user_rows = html! { @for (name, own) in &users { tr {
-        td { (name) } td { @for role in own { span.badge { (role) } " " } }
+        td { (name) } td { @for role in own { span.badge.name { (role) } " " } }
     } } };
     let role_rows = html! { @for (name, permissions) in &roles { tr {
-        td { (name) } td { (permission_list(visit, permissions)) }
+        td { (name) } td { (permission_list(visit, permissions, "keys")) }
     } } };
     let title = visit.t("Users and roles", "用户与角色");
     let content = html! {
         h1 { (title) }
         @if !visit.api.is_auth_enabled() {
-            p.notice { (visit.t(
-                "Authentication is off: every client may read and write all keys. metastorectl auth enable turns it on.",
-                "认证未启用：任何客户端都可以读写所有键。可用 metastorectl auth enable 启用。",
-            )) }
+            p.notice { (layout::with_code(visit.t(
+                "Authentication is off: every client may read and write all keys. `metastorectl auth enable` turns it on.",
+                "认证未启用：任何客户端都可以读写所有键。可用 `metastorectl auth enable` 启用。",
+            ))) }
         }
         (who_can(visit, &users, &roles))
         div.columns-2 {
             section.card { h2 { (visit.t("Users", "用户")) }
                 @if users.is_empty() {
-                    (layout::empty(visit.t("None yet. metastorectl user add root creates the first.", "暂无。可用 metastorectl user add root 创建。")))
-                } @else { (layout::table(&visit.t(["User", "Roles"], ["用户", "角色"]), user_rows)) }
+                    (layout::empty(visit.t("None yet. `metastorectl user add root` creates the first.", "暂无。可用 `metastorectl user add root` 创建。")))
+                } @else { (table::whole(&visit.t(["User", "Roles"], ["用户", "角色"]), user_rows)) }
             }
             section.card { h2 { (visit.t("Roles", "角色")) }
                 @if roles.is_empty() {
-                    (layout::empty(visit.t("None yet. metastorectl role add NAME creates one.", "暂无。可用 metastorectl role add NAME 创建。")))
-                } @else { (layout::table(&visit.t(["Role", "Permissions"], ["角色", "权限"]), role_rows)) }
+                    (layout::empty(visit.t("None yet. `metastorectl role add NAME` creates one.", "暂无。可用 `metastorectl role add NAME` 创建。")))
+                } @else { (table::whole(&visit.t(["Role", "Permissions"], ["角色", "权限"]), role_rows)) }
             }
         }
     };
@@ -98,13 +98,14 @@ fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
             @if !visit.api.is_auth_enabled() {
                 (layout::empty(visit.t("Everybody, while authentication is off.", "认证未启用时，所有人都可以。")))
             }
-            @if !able.is_empty() { (layout::table(&headings, rows)) }
+            @if !able.is_empty() { (table::whole(&headings, rows)) }
             (Command::new("who-can read").operand(&key).show(visit))
         }
     } }
 }
 
-fn permission_list(visit: &Visit, permissions: &[Permission]) -> Markup {
+/// A prefix links to `prefix_page`.
+fn permission_list(visit: &Visit, permissions: &[Permission], prefix_page: &str) -> Markup {
     html! { ul.plain { @for Permission { perm_type, key, range_end } in permissions { li {
         span.badge { (match Type::try_from(*perm_type) {
             Ok(Type::Read) => visit.t("read", "读"),
@@ -118,18 +119,23 @@ fn permission_list(visit: &Visit, permissions: &[Permission]) -> Markup {
         } @else if **range_end == [0] && key.iter().all(|byte| *byte == 0) {
             a href=(visit.link("keys", &[])) { (visit.t("all keys", "所有键")) }
         } @else if *range_end == prefix_end(key) {
-            a.key href=(visit.link("keys", &[("prefix", &name)])) { (name) "…" }
+            a.key href=(visit.link(prefix_page, &[("prefix", &name)])) { (name) "…" }
         } @else {
             span.key { "[" (name) ", " @if **range_end == [0] { "∞" } @else { (escape(range_end)) } ")" }
         }
     } } } }
 }
 
-/// Links to the keys that the visitor may use; nothing if they cannot be read.
-pub(crate) async fn own_permissions(visit: &Visit) -> Markup {
+/// Links to the keys that the visitor may use.
+pub(crate) async fn own_permissions(visit: &Visit, prefix_page: &str) -> Markup {
     let permissions = permissions_of_visitor(visit).await;
-    html! { @if !permissions.is_empty() {
-        section.card { h2 { (visit.t("Your permissions", "您的权限")) } (permission_list(visit, &permissions)) }
+    html! { section.card {
+        h2 { (visit.t("Your permissions", "您的权限")) }
+        p.muted { (visit.t(
+            "Your roles do not cover all keys. Choose a prefix that you may read, or ask an administrator.",
+            "您的角色未涵盖所有键。请选择您有权读取的前缀，或联系管理员。",
+        )) }
+        (permission_list(visit, &permissions, prefix_page))
     } }
 }
 

@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 use watch::{Outbox, WatchCreate, WatchRequest};
 
 use super::command::Command;
-use super::{layout, listing};
+use super::{layout, listing, table, users};
 use crate::formats::escaped::{cut, escape};
 use crate::formats::value;
 use crate::session::guard;
@@ -42,7 +42,7 @@ const OUTBOX_RESPONSES: usize = 64;
 /// The changes of one response that are sent: the page keeps no more.
 const ROWS_MAX: usize = 500;
 
-pub(crate) fn page(visit: &Visit) -> Response {
+pub(crate) async fn page(visit: &Visit) -> Response {
     let title = visit.t("Watch", "监听");
     let fields = html! {
         label.wide { (visit.t("Prefix", "前缀")) input.key name="prefix" value=(visit.text("prefix")); }
@@ -50,6 +50,12 @@ pub(crate) fn page(visit: &Visit) -> Response {
         label { (visit.t("From revision", "起始修订号")) input type="number" min="1" name="from" value=(visit.text("from")); }
         button { (visit.t("Apply", "应用")) }
     };
+    let form = layout::filter_form(visit, "watch", fields);
+    if visit.text("prefix").is_empty() && !visit.api.may_read_all(&visit.caller) {
+        let own = users::own_permissions(visit, "watch").await;
+        return layout::page(visit, title, html! { h1 { (title) } (form) (own) });
+    }
+
     let source =
         visit.link("events", &["prefix", "part", "from"].map(|name| (name, visit.text(name))));
     let headings =
@@ -65,10 +71,10 @@ pub(crate) fn page(visit: &Visit) -> Response {
                 }
             }
         }
-        (layout::filter_form(visit, "watch", fields))
+        (form)
         p #failure .notice.bad role="alert" hidden { (visit.t("The watch has ended. Reload the page.", "监听已结束。请刷新页面。")) }
         section #changes .card.flush data-source=(source) data-key-page=(visit.link("key", &[])) {
-            (layout::table(&headings, html! {}))
+            (table::whole(&headings, html! {}))
             (layout::empty(visit.t("No changes yet. They appear here as soon as a key is written or deleted.", "尚无变更。写入或删除键后，会立即显示在这里。")))
         }
         (Command::new("watch --prefix").at(visit.text("from").parse().unwrap_or(0)).operand(visit.bytes("prefix")).show(visit))

@@ -57,11 +57,18 @@ pub(crate) struct Visit {
     pub(crate) session: Option<String>,
     /// The value of [`PROOF`], unless the browser itself tells where its forms come from.
     pub(crate) proof: Option<String>,
+    /// The caller without the keyspace in the URL and its session, after [`Visit::enter`].
+    bare_caller: Option<Caller>,
     /// The query of the URL.
     query: BTreeMap<String, String>,
     form: BTreeMap<String, String>,
     is_get: bool,
     form_memory: Option<MemoryReservation>,
+}
+
+struct Session {
+    key: String,
+    user: String,
 }
 
 impl Visit {
@@ -75,6 +82,7 @@ impl Visit {
             cluster: Arc::clone(&console.cluster),
             console,
             session: None,
+            bare_caller: None,
             proof: proof.or_else(|| needs_proof.then(cookies::random_value)?.ok()),
             user: caller.connection.certificate.clone(),
             caller,
@@ -95,6 +103,7 @@ impl Visit {
 
     /// Finds the keyspace, checks that the console is on in it, and takes the token from the session.
     pub(crate) async fn enter(&mut self) -> Result<()> {
+        let bare_caller = self.caller.clone();
         if !self.text("keyspace").is_empty() {
             self.caller.keyspace = Some(self.text("keyspace").to_owned().into());
         }
@@ -113,40 +122,57 @@ impl Visit {
                 ),
             ));
         }
-        self.resume_session();
+
+        let mut caller = self.caller.clone();
+        if let Some(Session { key, user }) = self.resume_session(&self.api, &mut caller) {
+            self.caller = caller;
+            self.session = Some(key);
+            self.user = Some(user);
+        }
+        self.bare_caller = Some(bare_caller);
         Ok(())
+    }
+
+    pub(crate) fn has_entered(&self) -> bool {
+        self.bare_caller.is_some()
+    }
+
+    /// Whether a URL without a keyspace leads the visitor to `default`, with the rights of root.
+    pub(crate) fn may_list_keyspaces(&self) -> bool {
+        let Some(mut caller) = self.bare_caller.clone() else { return false };
+        let Ok(api) = self.cluster.route(&mut caller) else { return false };
+
+        self.resume_session(&api, &mut caller);
+        api.keyspace().is_default() && api.has_root_rights(&caller)
     }
 
     /// Browsers send a cookie to all ports of a host, so each cluster and keyspace has a name of its own.
     pub(crate) fn session_name(&self) -> String {
-        format!("{:x}", self.api.header().cluster_id)
+        session_name(&self.api)
     }
 
     /// The key of a token in the local sessions.
     pub(crate) fn session_key(&self, token: &str) -> String {
-        format!("{}={token}", self.session_name())
+        session_key(&self.api, token)
     }
 
-    fn resume_session(&mut self) {
-        let session = cookies::find(&self.headers, &self.session_name())
-            .filter(|_| self.api.is_auth_enabled());
-        let Some((user, token)) = session.and_then(|session| session.split_once(':')) else {
-            return;
-        };
+    /// Gives `caller` the token of the visitor's session in the keyspace of `api`.
+    fn resume_session(&self, api: &KeyspaceApi, caller: &mut Caller) -> Option<Session> {
+        let cookie = cookies::find(&self.headers, &session_name(api));
+        let (user, token) = cookie.filter(|_| api.is_auth_enabled())?.split_once(':')?;
         let [user, mut token] =
             [user, token].map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned());
-        let session = self.session_key(&token);
-        match self.console.local_sessions.find(&session, self.api.config().auth.token_ttl) {
+        let key = session_key(api, &token);
+        match self.console.local_sessions.find(&key, api.config().auth.token_ttl) {
             Some(LocalSession::LoggedIn(identity)) if self.is_own_copy() => {
-                self.caller.identified = Some(Box::new(identity));
+                caller.identified = Some(Box::new(identity));
             }
             // After a restart, the copy may lack the logout.
-            None if self.api.is_ready() => {}
+            None if api.is_ready() => {}
             _ => token.clear(),
         }
-        self.session = Some(session);
-        self.caller.token = Some(Token::new(token.as_bytes()).into());
-        self.user = Some(user);
+        caller.token = Some(Token::new(token.as_bytes()).into());
+        Some(Session { key, user })
     }
 
     /// The choice in the URL, or else in a cookie.
@@ -330,4 +356,12 @@ impl Visit {
             query => format!("{root}{page}?{query}"),
         }
     }
+}
+
+fn session_name(api: &KeyspaceApi) -> String {
+    format!("{:x}", api.header().cluster_id)
+}
+
+fn session_key(api: &KeyspaceApi, token: &str) -> String {
+    format!("{}={token}", session_name(api))
 }
