@@ -7,12 +7,13 @@
 //! The keys are in memory, and their values only part by part. A key that has its earlier state needs no step, so a second run
 //! finds only what the first has left.
 //!
-//! A key that was changed again is left alone, unless it has a value and a lease that the revisions
-//! gave it. So changes can be undone one after the other, from the newest to the oldest.
+//! A key that was changed again is left alone, unless it has the value and the lease again with
+//! which the revisions have left it. So puts can be undone from the newest to the oldest.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::hash::BuildHasher as _;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -30,8 +31,6 @@ const GROUP_SLACK_KEYS: usize = 100;
 
 /// The memory for a key besides its bytes, in a map whose nodes are half full and in its group.
 const KEY_OVERHEAD_BYTES: usize = 4 * size_of::<Target>();
-/// The memory for a hash, in a table that is growing.
-const HASH_BYTES: usize = 4 * size_of::<u64>();
 
 #[derive(Clone, Debug)]
 pub struct Undo {
@@ -56,6 +55,8 @@ struct Target {
     key: Bytes,
     /// The revision of its last change among them.
     revision: i64,
+    /// The [`state_hash`] after that change, if it was a put.
+    put_hash: Option<u64>,
     /// That change has deleted the key, and no later one has done so again.
     is_last_deletion: bool,
     /// The state to restore, if that is newer than the earlier revision of the group.
@@ -69,14 +70,9 @@ struct Group {
     earlier_revision: i64,
 }
 
-/// The puts of the revisions, as hashes of key, value and lease.
-#[derive(Default)]
-struct Puts(HashSet<u64>);
-
 pub struct Plan<'a, S: Store> {
     store: &'a S,
     undo: Undo,
-    puts: Puts,
     keys_count: usize,
     /// The next one is the last.
     groups: Vec<Group>,
@@ -99,18 +95,17 @@ impl Undo {
         // A replay would wait for a future revision, and a read rejects it.
         count(store, &any, self.revisions.last.max(self.preview_revision)).await?;
 
-        let mut puts = Puts::default();
         let mut groups = Vec::new();
-        groups.extend(self.group(store, &self.keys.first, &mut puts, &mut charge).await?);
+        groups.extend(self.group(store, &self.keys.first, &mut charge).await?);
         for keys in &self.keys.others {
-            groups.extend(self.group(store, keys, &mut puts, &mut charge).await?);
+            groups.extend(self.group(store, keys, &mut charge).await?);
         }
 
         // This fails if a compaction has ended a replay early.
         count(store, &any, self.revisions.before()).await?;
         groups.reverse();
         let keys_count = groups.iter().map(|group| group.targets.len()).sum();
-        Ok(Plan { store, undo: self, puts, keys_count, groups, open: None })
+        Ok(Plan { store, undo: self, keys_count, groups, open: None })
     }
 
     /// `None` if the revisions have changed none of these keys.
@@ -118,7 +113,6 @@ impl Undo {
         &self,
         store: &S,
         keys: &Selection,
-        puts: &mut Puts,
         charge: &mut (impl FnMut(usize) -> Result<(), S::Error> + Send),
     ) -> Result<Option<Group>, S::Error> {
         let Revisions { first, last } = self.revisions;
@@ -126,14 +120,11 @@ impl Undo {
         let add = |event: Event| {
             let is_put = event.r#type() == EventType::Put;
             let kv = event.kv.unwrap_or_default();
-            if is_put && puts.insert(&kv) {
-                charge(HASH_BYTES)?;
-            }
-
             let target = Target {
                 // A part of the response would keep all of it in memory.
                 key: Bytes::copy_from_slice(&kv.key),
                 revision: kv.mod_revision,
+                put_hash: is_put.then(|| state_hash(&kv)),
                 is_last_deletion: !is_put,
                 earlier: None,
             };
@@ -190,20 +181,10 @@ impl Target {
     }
 }
 
-impl Puts {
-    /// Returns whether the put is new.
-    fn insert(&mut self, kv: &KeyValue) -> bool {
-        self.0.insert(self.hash(kv))
-    }
-
-    fn contains(&self, kv: &KeyValue) -> bool {
-        self.0.contains(&self.hash(kv))
-    }
-
-    /// The hasher has a random key, so no client can choose a value that collides.
-    fn hash(&self, kv: &KeyValue) -> u64 {
-        self.0.hasher().hash_one((&kv.key, &kv.value, kv.lease))
-    }
+/// The hasher has a random key, so no client can choose a value that collides.
+fn state_hash(kv: &KeyValue) -> u64 {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    HASHER.hash_one((&kv.value, kv.lease))
 }
 
 impl<S: Store> Plan<'_, S> {
@@ -217,7 +198,7 @@ impl<S: Store> Plan<'_, S> {
         if let Some(OpenGroup { targets, plan }) = &mut self.open {
             let steps = plan.next().await?;
             if let Some(steps) = steps {
-                let steps = steps.into_iter().filter_map(|it| narrow(targets, &self.puts, it));
+                let steps = steps.into_iter().filter_map(|it| narrow(targets, it));
                 return Ok(Some(steps.collect()));
             }
         }
@@ -258,10 +239,11 @@ fn earlier_state<'a, E: Send + 'a>(listed: Listed<'a, E>, targets: &mut [Target]
 }
 
 /// What an undo makes of the step of a restore.
-fn narrow(targets: &[Target], puts: &Puts, step: Step) -> Option<Step> {
+fn narrow(targets: &[Target], step: Step) -> Option<Step> {
     let target = &targets[position(targets, &step.key)?];
     let lease = step.current.as_ref().map_or(0, |kv| kv.lease);
-    Some(match step.current.as_ref().map_or(target.is_last_deletion, |kv| puts.contains(kv)) {
+    let is_as_left = |kv: &KeyValue| target.put_hash == Some(state_hash(kv));
+    Some(match step.current.as_ref().map_or(target.is_last_deletion, is_as_left) {
         true => step,
         false => Step { kind: Kind::Keep, lease, loses_lease: false, ..step },
     })

@@ -122,8 +122,10 @@ async fn changes_are_undone_one_after_the_other() {
     for (undos, expected) in [
         ("5 4 3", "a=2@0"),
         ("5 4 3 2", ""),
-        ("5 4 3-4", "a=2@0"),
-        ("5 4-5", "a=3@0"),
+        ("5 3-4", "a=2@0"),
+        // A value from the middle of the revisions may be somebody's repair.
+        ("5 4 3-4", "a=3@0"),
+        ("5 2-5", "a=4@0"),
         ("5 4 7", "a=4@0"),
         ("5 3", "a=4@0"),
         ("4", ""),
