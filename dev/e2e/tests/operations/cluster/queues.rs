@@ -52,3 +52,17 @@ fn transactions(port: u16) -> usize {
     let lines = lines.filter(|it| it.contains(r#""Txn""#));
     lines.filter_map(|it| it.rsplit(' ').next()?.parse::<usize>().ok()).sum()
 }
+
+/// One after the other, the last ones would wait too long for their turn, and get 429.
+#[test]
+fn without_a_quorum_all_writers_are_told_so() {
+    let mut members = testkit::Setup::new().flags(["--request-timeout=2s"]).start_cluster(2);
+    let port = members[0].client_port;
+    members[1].kill();
+
+    std::thread::scope(|scope| {
+        for _ in 0..20 {
+            scope.spawn(|| assert_eq!(http1::send(port, "POST /kv/jobs", "", "job").0, 503));
+        }
+    });
+}

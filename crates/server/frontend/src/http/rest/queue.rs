@@ -6,7 +6,8 @@
 //! Otherwise the leader's writers, which learn each revision first, would always win.
 //!
 //! A number is skipped only for a key that has used up a revision. So no number is larger than the
-//! revision of its key, and the numbers keep growing after the queue was empty.
+//! revision of its key, and the numbers keep growing after the queue was empty. But a number may
+//! recur if its key is deleted between the read and the transaction of another member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,6 +65,9 @@ impl Turn {
     pub(super) async fn wait(calls: &Calls, name: &[u8]) -> Result<Turn, Problem> {
         let prefix = [name.strip_suffix(b"/").unwrap_or(name), b"/"].concat().into();
         let queue = Queue { keyspace: calls.keyspace()?, prefix };
+        // Without a quorum or a permission, all writers fail here together, and not in turn.
+        calls.look_up(&queue.prefix).await?;
+
         let mut turn = Turn { queues: QUEUES.with(Arc::clone), queue, permit: None };
 
         let new = || Arc::new(Semaphore::new(1));
