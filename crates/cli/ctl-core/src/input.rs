@@ -97,8 +97,12 @@ fn read_secret() -> Result<String, Failure> {
             bytes.extend(read_all().map_err(failed)?);
         }
         let is_last = bytes.is_empty() || std::io::stdin().is_terminal();
+        let spaces_count = bytes.iter().filter(|byte| b" \t".contains(byte)).count();
         let text = text_file::secret(bytes).map_err(std::io::Error::other).map_err(failed)?;
         if is_last || !text.is_empty() {
+            if text.matches([' ', '\t']).count() < spaces_count {
+                say("Warning: the spaces around the password are left out, as in a password file.");
+            }
             return Ok(text);
         }
     }

@@ -75,9 +75,9 @@ pub enum InvalidConfig {
     KeyValue { key: String, source: ValueError },
     #[error(
         "`{key}: {number}` in the configuration file means {number} nanoseconds, and would delete \
-         files at once; add a unit, as in `{key}: {number}d`, `{number}h` or `{number}s`"
+         files at once; add a unit, as in `{key}: {number}{unit}`"
     )]
-    NoUnit { key: &'static str, number: i64 },
+    NoUnit { key: &'static str, number: i64, unit: &'static str },
     #[error("{key}")]
     RepeatedKey { key: RepeatedKey, source: Box<InvalidConfig> },
     #[error("--region={0:?} must be {REGION_NAME_RULE}")]

@@ -79,7 +79,10 @@ fn id(arguments: Vec<String>, usage: &str) -> Result<i64, Failure> {
 
 async fn grant(context: &Context, arguments: Vec<String>) -> Result<(), Failure> {
     let [ttl] = exactly(arguments, "lease grant command needs TTL argument")?;
-    let ttl = seconds(&ttl).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
+    let ttl = seconds(&ttl).map_err(|error| {
+        Failure::arguments(format!("bad TTL ({error})"))
+            .advise("Write seconds, or a duration such as 5m, 12h or 30d.")
+    })?;
     let (output, cluster) = (context.output()?, context.connect().await?);
     let answer = cluster.call(pb::LeaseGrantRequest { ttl, id: 0 }).await;
     let answer = answer

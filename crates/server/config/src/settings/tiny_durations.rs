@@ -17,6 +17,8 @@ const TINY: Duration = Duration::from_millis(1);
 const KEPT_MIN: Duration = Duration::from_secs(1);
 /// Below this, it causes a warning. A year in milliseconds means 32 seconds.
 const KEPT_PLAUSIBLE: Duration = Duration::from_secs(60);
+/// The error takes a larger number for seconds.
+const DAYS_MAX: i64 = 3000;
 
 pub(super) fn check(settings: &mut Settings) -> Result<(), InvalidConfig> {
     for flag in flags::all().filter(|it| it.kind == Kind::Duration).map(|it| it.name) {
@@ -28,10 +30,13 @@ pub(super) fn check(settings: &mut Settings) -> Result<(), InvalidConfig> {
         let kept = time_of_files(settings, flag);
         let lacks_unit = settings.without_unit.contains(flag);
         if lacks_unit && kept < KEPT_MIN {
-            return Err(InvalidConfig::NoUnit { key: flag, number: given.0 });
+            let unit = if given.0 <= DAYS_MAX { "d" } else { "s" };
+            return Err(InvalidConfig::NoUnit { key: flag, number: given.0, unit });
         }
 
-        if given.as_std() < TINY || kept < KEPT_MIN || lacks_unit && kept < KEPT_PLAUSIBLE {
+        // Whoever means nanoseconds writes whole milliseconds, and not 3600000.
+        let is_unlikely = given.0 % 1_000_000 != 0 || kept < KEPT_PLAUSIBLE;
+        if given.as_std() < TINY || kept < KEPT_MIN || lacks_unit && is_unlikely {
             settings.note(Notice::TinyDuration { flag, used: given.to_string() });
         }
     }

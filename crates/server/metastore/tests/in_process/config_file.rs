@@ -282,12 +282,13 @@ fn a_value_with_a_unit_means_the_same_in_a_flag_and_in_a_file() {
         ("cert-expiry-warning", "30d", "720h"),
         ("auto-compaction-retention", "2d", "48"),
     ] {
+        let shown = |loaded: Loaded| format!("{:?}", loaded.config);
         let of_flag =
-            |value| Config::from_flags(&[&format!("--{name}={value}")]).expect(value).config;
+            |value| shown(Config::from_flags(&[&format!("--{name}={value}")]).expect(value));
 
-        assert_ne!(of_flag(as_in_etcd), loaded("").config, "{name}");
+        assert_ne!(of_flag(as_in_etcd), shown(loaded("")), "{name}");
         assert_eq!(of_flag(with_unit), of_flag(as_in_etcd), "{name}");
-        assert_eq!(loaded(&format!("{name}: {with_unit}")).config, of_flag(as_in_etcd), "{name}");
+        assert_eq!(shown(loaded(&format!("{name}: {with_unit}"))), of_flag(as_in_etcd), "{name}");
     }
 }
 
@@ -310,15 +311,15 @@ fn an_invalid_size_or_duration_is_rejected_with_an_example() {
 
 #[test]
 fn a_plain_number_that_would_delete_files_is_rejected_with_its_right_spelling() {
-    for line in [
-        "backup-keep-for: 30",
-        "backup-keep-for: 2592000",
-        "backup-interval: 86400000",
-        "audit-log-kept-for: 90",
-        "audit-log-file-age: 24",
+    for (line, unit) in [
+        ("backup-keep-for: 30", "d"),
+        ("backup-keep-for: 2592000", "s"),
+        ("backup-interval: 2592000", "s"),
+        ("audit-log-kept-for: 90", "d"),
+        ("audit-log-file-age: 7", "d"),
     ] {
         let error = load(&file(&format!("audit-log-keep: 50\n{line}")).path).expect_err(line);
-        assert!(error.contains(&format!("`{line}d`")), "{error}");
+        assert!(error.contains(&format!("`{line}{unit}`")), "{error}");
     }
 }
 
@@ -327,6 +328,7 @@ fn another_tiny_duration_keeps_its_meaning_with_a_warning() {
     for (flag, value, used) in [
         ("grpc-keepalive-timeout", "20", "20ns"),
         ("audit-log-file-age", "24", "24ns"),
+        ("max-connection-age", "3600000", "3.6ms"),
         ("backup-keep-for", "30ms", "30ms"),
         ("backup-keep-for", "2592000000", "2.592s"),
     ] {

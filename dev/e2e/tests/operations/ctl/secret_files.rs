@@ -50,6 +50,7 @@ fn a_password_is_taken_whole_or_rejected() {
     for (text, error) in [
         (format!("\u{feff}{PHRASE}\r\n\r\n"), ""),
         (format!("{PHRASE}\n{PHRASE}\n"), ""),
+        (format!("{PHRASE} \n"), "spaces around the password"),
         ("first\n\nsecond".to_owned(), "several lines"),
         ("long ".repeat(15), "exceeds 72 bytes"),
     ] {
