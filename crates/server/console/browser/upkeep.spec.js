@@ -19,9 +19,9 @@ test("the overview shows the backups, the version and the certificate of another
   await Promise.all([cluster.run(1, [peers, "--region=east"]), cluster.run(2, [peers, `--name=${name}`, "--data-dir=m2", ...backups, ...tls])]);
 
   await page.goto(`${cluster.url(1)}/ui/`);
-  const warning = page.locator("#findings li", { hasText: `${name} has no --region` });
+  const warning = page.locator("#notes li", { hasText: `${name} has no --region` });
   await expect(warning).toBeVisible();
-  await expect(warning.locator("a, b, code")).toHaveCount(0);
+  await expect(warning.locator("> a, b, code")).toHaveCount(0);
   await expect(page.locator("#versions p")).toHaveText([/^MetaStore \d+\.\d+/]);
   await expect(page.locator("#certificates .warn")).toHaveText(/--auto-tls expires within \d+ days/);
   await expect(page.locator("#certificates p", { hasText: "m1" })).toContainText("no TLS");

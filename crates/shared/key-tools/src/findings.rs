@@ -76,6 +76,8 @@ pub enum Kind {
     /// Calls that were rejected because of the alarm `CORRUPT`.
     CorruptCalls,
     Other,
+    /// The survey is incomplete, which a script must not take for health.
+    NoLogin,
     Note,
 }
 
@@ -122,10 +124,9 @@ impl Kind {
             TenantAlarm => &[Rejections, CorruptCalls],
             SlowDisk => &[Elections, Lag, SlowCalls, Timeouts],
             Memory | Limit => &[Rejections],
-            Backups => &[Backups],
+            Backups | Certificate | ExpiredPeerCertificate | Timeouts | NoLogin => &[self],
             Elections => &[Elections, SlowCalls, Timeouts],
             Lag | SlowCalls => &[SlowCalls, Timeouts],
-            Timeouts => &[Timeouts],
             _ => &[],
         };
 

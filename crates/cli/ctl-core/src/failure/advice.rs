@@ -81,7 +81,6 @@ const ADVICE: &[(&str, &str)] = &[
         "The learner is behind, does not respond, or has other data. Run `explain --cluster`.",
     ),
     ("too many learner members", "Promote a learner first, or remove it: `member list`."),
-    ("bad TTL", "Write seconds, or a duration such as 5m, 12h or 30d."),
     ("member not found", "`member list` prints the ids."),
     (
         "requested lease not found",
@@ -138,6 +137,7 @@ const CONNECTION_ADVICE: &[(&str, &str)] = &[
         "The certificate of the member has expired: replace the file in its `--cert-file`, a restart is not needed. If it is new, \
          compare the clocks of both machines.",
     ),
+    ("404 Not Found", "This port serves no gRPC. Name one of `--listen-client-urls`."),
     // The member says it about the certificate of the client.
     ("CertificateExpired", "The certificate in `--cert` has expired: replace it."),
 ];

@@ -192,7 +192,7 @@ impl Diagnose {
         outcome?;
         match survey.endpoints.iter().any(|member| member.status.is_some()) {
             true => Ok(()),
-            false => Err(Failure::error("no member has answered")),
+            false => Err(Failure::error("no member has answered with its status")),
         }
     }
 }
@@ -236,6 +236,10 @@ impl Report {
         let error = member.failure.as_ref().map_or("it has no leader or no vote", |it| &it.error);
         self.message(&title("status"), member.status.clone().ok_or_else(|| Failure::error(error)));
         if member.status.is_none() {
+            for page in PAGES.into_iter().filter(|_| member.has_answered()) {
+                let answer = http::fetch_unchecked(context, endpoint, page).await;
+                self.answer(&title(page), answer.map(|page| without_keys(&page)));
+            }
             return;
         }
         self.answer(

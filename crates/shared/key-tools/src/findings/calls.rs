@@ -48,7 +48,8 @@ fn find_delays(Report { name, read, .. }: &Report, recent: &Metrics, found: &mut
         if let Some(seconds) = slow_quantile(recent, CALLS, &label, CALL_SECONDS) {
             let what =
                 format!("{name} is slow: 99 of 100 calls of {method} end within {seconds:.2} s");
-            let advice = "Look for large requests: docs/operations/slow-disk.md#slow-requests";
+            let advice = "Look for large requests, or for a recent election: \
+                          docs/operations/slow-disk.md#slow-requests";
             found.add(Kind::SlowCalls, what, advice);
         }
     }

@@ -17,8 +17,9 @@ const START_IT_IN_SWAP: &str = "Start it. During a swap from etcd, keep its data
 const SWAP_NEXT: &str = "Swap the next member once `/readyz?exclude=takeover` of this one says ok. \
     Do not add or remove members meanwhile, unless an objection says so: \
     docs/migration.md#what-happens";
-const START_MISSING: &str = "Start the missing members, or repair the network to them. Keep the \
-    members that run, and all data directories: docs/repair.md#lost-quorum";
+const START_MISSING: &str = "Start the missing members. If they run, they may have a quorum of \
+    their own: ask them, and repair the network. Keep all data directories: \
+    docs/repair.md#lost-quorum";
 const CHECK_PEERS: &str = "Check the network between the peer URLs, the peer certificates and the \
     disks. The logs of the members say what fails: docs/repair.md#lost-quorum";
 const CHECK_ENDPOINT: &str = "Check the address, which needs `https://` for a member with TLS, the \
@@ -115,10 +116,11 @@ impl<'a> Members<'a> {
     }
 
     fn find_lost_quorum(&self, found: &mut Found) {
-        let silent: Vec<&str> =
-            self.voters().filter(|it| it.is_silent).map(|it| it.name.as_str()).collect();
+        let names = |is_wanted: fn(&Member<'a>) -> bool| -> Vec<&str> {
+            self.voters().filter(|it| is_wanted(it)).map(|it| it.name.as_str()).collect()
+        };
 
-        let (why, advice) = match silent.as_slice() {
+        let (why, advice) = match names(|it| it.is_silent).as_slice() {
             _ if self.all.is_empty() => ("there is no leader".to_owned(), START_MISSING),
             [one] => (format!("{one} does not answer"), START_MISSING),
             [first @ .., last] => {
@@ -126,7 +128,7 @@ impl<'a> Members<'a> {
             }
             [] if self.lacks_voters() => {
                 let advice = "Keep all data directories: docs/repair.md#what-waits-for-you";
-                ("too many members wait".to_owned(), advice)
+                (format!("the cluster waits for {}", names(Member::is_waiting).join(", ")), advice)
             }
             [] => ("the members run, but have elected no leader".to_owned(), CHECK_PEERS),
         };
@@ -163,7 +165,7 @@ impl<'a> Members<'a> {
         let (kind, what, advice) = match self.member_of(report) {
             // A learner accepts no login.
             _ if failure.error.ends_with("for learner") => return,
-            _ if only_lacks_login => (Kind::Note, "tells only a part without a login", ""),
+            _ if only_lacks_login => (Kind::NoLogin, "tells only a part without a login", ""),
             _ if failure.is_refusal => (Kind::Other, "refuses to answer", "Its log says more."),
             _ if report.has_answered() => (Kind::Timeouts, "cannot read", slow),
             Some(member) if member.is_silent && failure.advice.is_none() => return,

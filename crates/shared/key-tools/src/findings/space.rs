@@ -10,15 +10,15 @@ use crate::metrics::{Metrics, label};
 const QUOTA_SHARE: f64 = 0.8;
 /// The same for the memory limit: a little below the default reserve.
 const MEMORY_SHARE: f64 = 0.85;
-/// A finding names the tenants that have at least this share of the data, and always the largest.
+/// A finding names the largest tenants if all of them together have this share of the data.
 const TENANT_SHARE: f64 = 0.2;
 
 const FULL_TENANT: &str = "Raise its quota with `keyspace update`. Or run `du`, `compaction` and \
     `alarm disarm` with its `--keyspace`: docs/keyspaces.md#a-full-tenant";
 const FULL_STORE: &str = "`du` shows what takes it. Compact, or raise the quota. Then run \
     `alarm disarm`: docs/operations/out-of-space.md";
-const FULL_MEMBER: &str = "Its log says whether its disk or its memory is full: add room, and the \
-    alarm clears itself. After a full quota, run `alarm disarm`: docs/operations/out-of-space.md";
+const FULL_MEMBER: &str = "If you have made room below the quota, run `alarm disarm`. Otherwise \
+    its log says whether its disk or its memory is full: docs/operations/out-of-space.md";
 
 struct Alarm<'a> {
     /// 0 if it names none.
@@ -44,7 +44,8 @@ pub(super) fn find(survey: &Survey, members: &Members<'_>, found: &mut Found) {
             match (alarm.name, full) {
                 ("NOSPACE", _) if report.is_tenant => {
                     let what = "The keyspace or its cluster is full (alarm NOSPACE)";
-                    found.add(Kind::NoSpace, what, FULL_TENANT);
+                    let ask = "`explain` in the keyspace `default` says which. For the keyspace:";
+                    found.add(Kind::NoSpace, what, format!("{ask} {FULL_TENANT}"));
                 }
                 ("NOSPACE", Some(full)) => {
                     let what =
@@ -73,7 +74,7 @@ fn unsigned(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// The end of a sentence about the size of the data. It is empty without tenants.
+/// The end of a sentence about the size of the data. It is empty without large tenants.
 fn largest_tenants(report: &Report) -> String {
     let total = data_bytes(report).max(1);
     let sizes = report.metrics.series("metastore_keyspace_size_bytes");
@@ -81,7 +82,10 @@ fn largest_tenants(report: &Report) -> String {
         sizes.filter_map(|(it, bytes)| Some((label(it, "keyspace")?, bytes / total as f64)));
     let mut shares: Vec<_> = shares.collect();
     shares.sort_by(|a, b| b.1.total_cmp(&a.1));
-    shares.truncate(shares.iter().filter(|(_, share)| *share >= TENANT_SHARE).count().max(1));
+
+    let are_large = shares.iter().map(|(_, share)| share).sum::<f64>() >= TENANT_SHARE;
+    let large_count = shares.iter().filter(|(_, share)| *share >= TENANT_SHARE).count();
+    shares.truncate(large_count.max(are_large.into()));
 
     let text =
         |(name, share)| format!("the tenant {name} has {:.0} %", f64::min(share, 1.0) * 100.0);

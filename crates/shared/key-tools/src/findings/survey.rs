@@ -80,6 +80,7 @@ impl Report {
 
     pub fn id(&self) -> Option<u64> {
         let header = self.status.as_ref().and_then(|status| status.header.as_ref());
+        let header = header.or(self.cluster.header.as_ref());
         header.map(|it| it.member_id).or_else(|| self.ids("etcd_server_id", "server_id").next())
     }
 
@@ -95,7 +96,10 @@ impl Report {
     }
 
     pub(super) fn has_leader(&self) -> Option<bool> {
-        self.number(|it| it.leader, "etcd_server_has_leader").map(|leader| leader != 0)
+        let has_said_no = self.failure.as_ref().is_some_and(|it| it.error.contains("no leader"));
+        let leader = self.number(|it| it.leader, "etcd_server_has_leader");
+
+        leader.map(|leader| leader != 0).or(has_said_no.then_some(false))
     }
 
     pub(super) fn applied(&self) -> Option<u64> {

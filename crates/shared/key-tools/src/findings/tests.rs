@@ -71,6 +71,27 @@ fn only_a_member_that_has_never_started_may_be_removed_and_only_with_a_quorum() 
 }
 
 #[test]
+fn a_member_without_metrics_that_rejects_a_login_for_lack_of_a_leader_is_not_blamed() {
+    let error = "etcdserver: no leader".to_owned();
+    let mut survey = with_metrics("");
+    survey.endpoints[0].failure = Some(FailedCall { error, advice: None, is_refusal: false });
+
+    assert_eq!(causes(&survey), ["No quorum: there is no leader"]);
+}
+
+#[test]
+fn a_tenant_is_named_only_if_tenants_take_much_of_the_space() {
+    for (bytes, is_named) in [(5, false), (50, true)] {
+        let survey = with_metrics(&format!(
+            "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes 90\n\
+             metastore_keyspace_size_bytes{{keyspace=\"shop\"}} {bytes}"
+        ));
+
+        assert_eq!(causes(&survey)[0].contains("shop"), is_named);
+    }
+}
+
+#[test]
 fn a_member_lags_only_if_its_data_is_old() {
     for (lag_ms, expected) in [(20, &[][..]), (3000, &["m3 is 5000 log entries behind the others"])]
     {

@@ -16,6 +16,7 @@ const NEVER: [&str; 5] = ["replace it", "--rebuild", "recover", "calls of Lock",
 /// `explain` waits this long for a silent member, and for a login without a quorum.
 const TIMEOUTS: &str = "--command-timeout=3s --dial-timeout=3s";
 const NO_PROBLEM: &str = "m1 has no problem";
+const NO_LOGIN: &str = "m1 tells only a part without a login";
 
 /// The beginnings of the first lines, with `*` for any text. The second one is for an operator who
 /// has no login, and so learns no names of members or tenants.
@@ -34,14 +35,15 @@ macro_rules! situations {
 }
 
 situations! {
-    an_idle_cluster_with_a_learner: NO_PROBLEM;
-    contended_locks_and_many_writes: NO_PROBLEM;
+    an_idle_cluster_with_a_learner: NO_PROBLEM, NO_LOGIN;
+    contended_locks_and_many_writes: NO_PROBLEM, NO_LOGIN;
     a_killed_leader: "m3 *does not answer", "* does not answer";
     a_frozen_follower: "m3 *does not answer", "* does not answer";
     a_member_that_has_never_started: "* does not answer: it was added", "* does not answer";
     a_lost_quorum: "No quorum: m2 *and m3 *do not answer", "No quorum: * and * do not answer";
     a_restart_without_a_quorum: "No quorum: m2 *and m3 *do not answer", "No quorum: * do not answer";
-    a_follower_without_its_leader: "m3 *runs, but has no contact with the leader", NO_PROBLEM;
+    a_lost_quorum_in_a_tenant: "No quorum: there is no leader";
+    a_follower_without_its_leader: "m3 *runs, but has no contact with the leader", NO_LOGIN;
     a_repair_beyond_the_budget: "m2 has asked for a repair beyond the budget";
     a_store_near_its_quota: "m1 uses 8* % of the space for its data";
     a_full_store: "The store is full (alarm NOSPACE)";

@@ -108,6 +108,15 @@ pub(super) fn a_restart_without_a_quorum(case: Case) {
     case.check(&cluster);
 }
 
+/// A tenant gets neither metrics nor the members.
+pub(super) fn a_lost_quorum_in_a_tenant(case: Case) {
+    let mut cluster = case.start(Settings::with_stable_leader(), &[1, 2]);
+    cluster.ok(1, &case.as_root("keyspace create shop"));
+    cluster.member(2).kill();
+
+    explain(&cluster, &case.as_root("explain --keyspace=shop"), case.first);
+}
+
 pub(super) fn a_follower_without_its_leader(case: Case) {
     let settings = Settings { has_network: true, election_ms: 2000, ..Settings::quick() };
     let cluster = case.start(settings, &[1, 3, 2]);
