@@ -259,7 +259,7 @@ pub struct ClientActivity {
     pub certificate: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub user_agent: ::prost::alloc::string::String,
-    /// Whether it is a cluster administrator in a tenant.
+    /// Whether it is a root of `default` that acts in a tenant.
     #[prost(bool, tag = "7")]
     pub is_host: bool,
     /// 0 for an open connection. Closed ones that differ only in their ports are added up, and have the address of the last.
