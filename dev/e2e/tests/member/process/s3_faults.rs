@@ -36,7 +36,6 @@ fn assert_restores(s3: &S3, flags: &str, revision: usize) {
 
 #[tokio::test]
 async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
-    let timeout = "--backup-request-timeout=1s";
     let failures = [
         Failure::Unavailable,
         Failure::LostResponse,
@@ -46,6 +45,13 @@ async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
     ];
 
     for fault in failures.map(Fault::Once).into_iter().chain([Fault::ObjectLock]) {
+        // Every second request fails. If the one between two short bodies timed out on a busy
+        // machine, the member would rightly give up.
+        let timeout = match fault {
+            Fault::Once(Failure::Silence) => "--backup-request-timeout=1s",
+            _ => "--backup-request-timeout=1m",
+        };
+
         let s3 = S3::start();
         s3.set_fault(Some(fault));
         let mut member = back_up(&s3, 11, &[timeout, "--backup-increment-interval=100ms"]).await;
