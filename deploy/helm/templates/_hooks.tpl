@@ -91,7 +91,7 @@ spec:
           {{- end }}
 {{- end }}
 
-{{- /* The command of a Job that removes members while their pods still run, and opens slots for new pods. */ -}}
+{{- /* The command of a Job that removes members while their pods still run, and opens places for new pods. */ -}}
 {{- define "metastore.memberApply" }}
           command:
             - metastorectl

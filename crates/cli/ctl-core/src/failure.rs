@@ -194,5 +194,7 @@ pub fn of_status(status: &Status) -> String {
 /// The innermost error.
 fn cause(error: &dyn std::error::Error) -> Option<String> {
     let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.last().map(ToString::to_string)
+    let last = causes.last()?;
+
+    Some(last.downcast_ref::<Status>().map_or_else(|| last.to_string(), of_status))
 }

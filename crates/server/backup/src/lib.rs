@@ -162,10 +162,11 @@ Flags of restore and import:
   --initial-cluster               All members, as name=url (default NAME=PEER_URLS)
   --initial-cluster-token         Text that makes the ids of the cluster unique (default \"etcd-cluster\")
   --initial-advertise-peer-urls   URLs of this member for other members (default http://localhost:2380)
-  --engine                        memory or rocksdb (default memory, or rocksdb if the data does not fit the memory)
+  --engine                        memory or rocksdb (default memory, or rocksdb if the quota or the data exceeds the memory)
   --max-memory-bytes              The memory limit of the member (default that of this container or machine)
   --encryption-key-file           Encrypt the directory with this key, which also decrypts the backup
   --encryption-key-command        The same with a command that prints the key
+  --wal-dir                       Directory for the log, if the member has one of its own
   --from-wal-dir                  The --wal-dir of etcd, if it had one
   --dry-run                       Read and check everything, and create nothing
   --skip-hash-check               Accept a file without its SHA-256, or with a wrong one

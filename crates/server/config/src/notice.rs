@@ -31,7 +31,7 @@ pub enum Notice {
     /// A value that etcd accepts has been replaced by another.
     Adjusted { flag: &'static str, used: String },
     /// A duration whose unit was probably forgotten.
-    TinyDuration { flag: &'static str, used: String },
+    TinyDuration { flag: &'static str, given: String },
     /// A removed flag that has no effect.
     NoEffect { flag: &'static str, instead: &'static str },
     /// A flag that has a new name, which was set.
@@ -86,7 +86,7 @@ impl Notice {
             Notice::Adjusted { flag, used } => {
                 warn!(flag = format!("--{flag}"), %used, "another value is used for this setting");
             }
-            Notice::TinyDuration { flag, used } => log_tiny_duration(flag, used),
+            Notice::TinyDuration { flag, given } => log_tiny_duration(flag, given),
             Notice::NoEffect { flag, instead } => {
                 warn!(flag = format!("--{flag}"), %instead, "setting has no effect");
             }
@@ -129,10 +129,10 @@ impl Notice {
     }
 }
 
-fn log_tiny_duration(flag: &str, used: &str) {
+fn log_tiny_duration(flag: &str, given: &str) {
     warn!(
         flag = format!("--{flag}"),
-        %used,
+        %given,
         "this duration is very short; in a file, a plain number means nanoseconds, so write 90s or 30d"
     );
 }

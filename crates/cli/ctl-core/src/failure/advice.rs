@@ -137,6 +137,7 @@ const CONNECTION_ADVICE: &[(&str, &str)] = &[
         "The certificate of the member has expired: replace the file in its `--cert-file`, a restart is not needed. If it is new, \
          compare the clocks of both machines.",
     ),
+    ("no leader", "The member runs, but has no leader. `explain` looks for the reason."),
     ("404 Not Found", "This port serves no gRPC. Name one of `--listen-client-urls`."),
     // The member says it about the certificate of the client.
     ("CertificateExpired", "The certificate in `--cert` has expired: replace it."),

@@ -37,7 +37,7 @@ pub(super) fn check(settings: &mut Settings) -> Result<(), InvalidConfig> {
         // Whoever means nanoseconds writes whole milliseconds, and not 3600000.
         let is_unlikely = given.0 % 1_000_000 != 0 || kept < KEPT_PLAUSIBLE;
         if given.as_std() < TINY || kept < KEPT_MIN || lacks_unit && is_unlikely {
-            settings.note(Notice::TinyDuration { flag, used: given.to_string() });
+            settings.note(Notice::TinyDuration { flag, given: given.to_string() });
         }
     }
 

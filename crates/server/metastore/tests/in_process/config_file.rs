@@ -325,14 +325,14 @@ fn a_plain_number_that_would_delete_files_is_rejected_with_its_right_spelling() 
 
 #[test]
 fn another_tiny_duration_keeps_its_meaning_with_a_warning() {
-    for (flag, value, used) in [
-        ("grpc-keepalive-timeout", "20", "20ns"),
+    for (flag, value, given) in [
+        ("warning-apply-duration", "20", "20ns"),
         ("audit-log-file-age", "24", "24ns"),
         ("max-connection-age", "3600000", "3.6ms"),
         ("backup-keep-for", "30ms", "30ms"),
         ("backup-keep-for", "2592000000", "2.592s"),
     ] {
-        let warning = Notice::TinyDuration { flag, used: used.to_owned() };
+        let warning = Notice::TinyDuration { flag, given: given.to_owned() };
         assert_eq!(notices(&format!("{flag}: {value}")), [warning]);
     }
 

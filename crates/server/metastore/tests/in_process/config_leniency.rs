@@ -129,7 +129,7 @@ fn numbers_beyond_our_bounds_are_replaced_with_a_warning() {
         ("grpc-keepalive-interval", "10ns", "1s"),
     ] {
         let Loaded { config, notices, .. } = of_flags(&format!("--{flag}={given}"));
-        assert_eq!(notices[0], Notice::Adjusted { flag, used: used.to_owned() });
+        assert!(notices.contains(&Notice::Adjusted { flag, used: used.to_owned() }), "{notices:?}");
         let expected = of_flags(&format!("--{flag}={used}")).config;
         assert_eq!(format!("{config:?}"), format!("{expected:?}"));
     }

@@ -11,8 +11,9 @@ use testkit::PATIENCE;
 
 use crate::cluster::members::{Cluster, Settings};
 
-/// No attempt may say any of this: advice that removes data, or blame for waiting.
-const NEVER: [&str; 5] = ["replace it", "--rebuild", "recover", "calls of Lock", "learner"];
+/// No attempt may say any of this: a raw status, advice that removes data, or blame for waiting.
+const NEVER: [&str; 6] =
+    ["code: '", "replace it", "--rebuild", "recover", "calls of Lock", "learner"];
 /// `explain` waits this long for a silent member, and for a login without a quorum.
 const TIMEOUTS: &str = "--command-timeout=3s --dial-timeout=3s";
 const NO_PROBLEM: &str = "m1 has no problem";
