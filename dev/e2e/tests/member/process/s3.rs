@@ -49,6 +49,8 @@ pub(crate) enum Fault {
     BrokenDownloads,
     /// A proxy passes half of each object off as the whole.
     ShortDownloads,
+    /// It does so only for the first download of each object.
+    ShortFirstDownloads,
     /// Every request fails once.
     Once(Failure),
     /// Every response is late.
@@ -80,6 +82,8 @@ struct Content {
     joined: usize,
     /// The requests that have failed once, and were not repeated yet.
     failed: BTreeSet<String>,
+    /// The downloads that [`Fault::ShortFirstDownloads`] has hit.
+    shortened: BTreeSet<String>,
     waiting_requests: usize,
     waiting_requests_max: usize,
 }
@@ -179,7 +183,11 @@ impl S3 {
             Some(Fault::Once(Failure::BrokenBody) | Fault::BrokenDownloads) => {
                 body.truncate(length / 2)
             }
-            Some(Fault::ShortDownloads | Fault::Once(Failure::ShortBody)) => {
+            Some(
+                Fault::ShortDownloads
+                | Fault::ShortFirstDownloads
+                | Fault::Once(Failure::ShortBody),
+            ) => {
                 length /= 2;
                 body.truncate(length);
             }
@@ -232,6 +240,9 @@ impl Content {
             }
             Fault::BrokenDownloads | Fault::ShortDownloads => {
                 line.starts_with("GET") && !line.contains('?')
+            }
+            Fault::ShortFirstDownloads => {
+                line.starts_with("GET") && !line.contains('?') && self.shortened.insert(line)
             }
             Fault::Once(Failure::ShortBody) if line.contains('?') => false,
             Fault::Once(_) => !self.failed.remove(&line) && self.failed.insert(line),

@@ -46,14 +46,17 @@ async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
 
     for fault in failures.map(Fault::Once).into_iter().chain([Fault::ObjectLock]) {
         // Every second request fails. If the one between two short bodies timed out on a busy
-        // machine, the member would rightly give up.
+        // machine, the restore would rightly give up.
         let timeout = match fault {
             Fault::Once(Failure::Silence) => "--backup-request-timeout=1s",
             _ => "--backup-request-timeout=1m",
         };
 
+        // Two tasks of the member may check its first backup together, and one would get both.
+        let is_short = matches!(fault, Fault::Once(Failure::ShortBody));
         let s3 = S3::start();
-        s3.set_fault(Some(fault));
+        s3.set_fault(Some(if is_short { Fault::ShortFirstDownloads } else { fault }));
+
         let mut member = back_up(&s3, 11, &[timeout, "--backup-increment-interval=100ms"]).await;
         member.wait_for_line(FULL);
         member.kv().await.put(put("last", "")).await.expect("written");
@@ -62,6 +65,8 @@ async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
         assert!(!member.log().contains("failed to write"), "{fault:?}: {}", member.log());
         assert!(s3.faults() > 0 && s3.joined() == 1, "{fault:?}");
         member.kill();
+
+        s3.set_fault(Some(fault));
         assert_restores(&s3, timeout, 13);
     }
 }
