@@ -21,7 +21,8 @@ impl Member {
     pub(crate) fn each() -> impl Iterator<Item = Member> {
         let etcd = binaries::reference().map(|binaries| binaries.subject);
         [metastore().to_owned()].into_iter().chain(etcd).map(|server| {
-            let server = Server::start(&server, &[]).expect("a member");
+            // Passwords are checked with low priority, which takes long on a busy machine.
+            let server = Server::start(&server, &["--bcrypt-cost=4".into()]).expect("a member");
             Member { server, program: metastorectl().into() }
         })
     }
