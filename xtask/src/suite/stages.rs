@@ -92,6 +92,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
 const OLDER_RELEASES: &[&[&str]] = &[
     &["scripts/release/build-earlier", "ca0a8d4"],
     &["scripts/release/build-earlier", "741b8fbc"],
+    &["scripts/release/build-earlier", "d3c248cd"],
 ];
 
 fn product(suite: &mut Suite<'_>) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Members of this build and of the last releases of the format levels 1 and 4, side by side.
+//! Members of this build and of the last releases of the format levels 1, 4 and 5, side by side.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,8 +9,10 @@ use metastore_proto::metastore::v1::UpgradeStatusRequest;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use testkit::block_on;
 use testkit::finished::run;
+use testkit::metrics::metric;
 use testkit::programs::{built, metastore};
 
+use crate::cluster::catch_up::write_much;
 use crate::cluster::judge::Load;
 use crate::cluster::lost_files::{damage_value, has_data, votes_again, with_data};
 use crate::cluster::members::{Cluster, FOUNDERS, Settings};
@@ -20,6 +22,7 @@ use crate::cluster::startups::{WAITS_FOR_QUORUM, salvage};
 /// The commits of these releases.
 const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
 const LEVEL_4: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
+const LEVEL_5: &str = "d3c248cd9a84f3f97c61590038dcca3fa4870cbb";
 
 /// The program of level 1; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
@@ -107,6 +110,49 @@ fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
     member.setup.program = newer.to_owned();
     cluster.start_again(&[1]);
     load.clients.wait_for_writes(50);
+    load.judge(&cluster);
+}
+
+#[test]
+fn the_last_release_is_upgraded_and_rolled_back_with_the_memory_engine() {
+    upgrade_and_roll_back("memory", "--max-memory-bytes=0", "memory");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn the_last_release_is_upgraded_and_rolled_back_with_rocksdb() {
+    upgrade_and_roll_back("rocksdb", "--max-memory-bytes=0", "rocksdb");
+}
+
+/// A new member of this build would take RocksDB.
+#[test]
+fn a_member_of_the_last_release_keeps_its_engine_in_little_memory() {
+    upgrade_and_roll_back("auto", "--max-memory-bytes=402653184", "memory");
+}
+
+fn upgrade_and_roll_back(engine_flag: &str, memory_flag: &'static str, engine: &str) {
+    let Some(older) = built("scripts/release/build-earlier", &[LEVEL_5]) else { return };
+    let mut settings = Settings::with_stable_leader();
+    settings.program = Some(older.clone());
+    settings.engine = Some(engine_flag.to_owned());
+    settings.flags.push(memory_flag);
+
+    let mut cluster = Cluster::start(settings);
+    let load = Load::start(&cluster, 23);
+    let in_use = format!("metastore_engine_in_use{{engine=\"{engine}\"}}");
+
+    for program in [metastore(), &older, metastore()] {
+        for number in FOUNDERS {
+            restart_with(&mut cluster, number, program);
+            assert_eq!(metric(cluster.client_address(number).port(), &in_use), 1.0);
+
+            // Each release leads the other one, and writes saved states that the other one opens.
+            cluster.move_leader(number);
+            load.clients.wait_for_writes(50);
+            write_much(&cluster);
+        }
+    }
+
     load.judge(&cluster);
 }
 
