@@ -23,7 +23,7 @@ use crate::report::Table;
 use pages::Pages;
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
-const SECTIONS: [(&str, &str); 17] = [
+const SECTIONS: [(&str, &str); 18] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     ("limits", "limits ONE --only=stalled,compaction --keys=50000 --seconds=1 --rounds=1"),
     ("floods", "limits ONE --only=bounded --seconds=1"),
@@ -32,6 +32,7 @@ const SECTIONS: [(&str, &str); 17] = [
     ("stored", "clients BOTH ETCD SHRINK ROUNDS --only=stored"),
     ("in-turn", "clients BOTH ETCD SHRINK --rounds=1 --only=in-turn"),
     ("leases", "clients BOTH ETCD SHRINK ROUNDS --only=leases"),
+    ("locks", "clients BOTH ETCD SHRINK ROUNDS --only=locks"),
     ("reconnects", "clients BOTH ETCD SHRINK ROUNDS --only=failover"),
     ("failover", "failover MEMORY ETCD --times=7"),
     ("catch-up", "catch-up MEMORY ETCD --puts=100000"),
@@ -49,7 +50,7 @@ const SECTIONS: [(&str, &str); 17] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, in-turn, leases, reconnects, keyspaces, regions and those of Kubernetes
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, in-turn, leases, locks, reconnects, keyspaces, regions and those of Kubernetes
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all tables but --sections. Use it on the machine that the page names

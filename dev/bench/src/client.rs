@@ -251,6 +251,8 @@ pub(crate) mod method {
     pub(crate) const LEASE_GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
     pub(crate) const LEASE_REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
     pub(crate) const LEASE_KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+    pub(crate) const LOCK: &str = "/v3lockpb.Lock/Lock";
+    pub(crate) const UNLOCK: &str = "/v3lockpb.Lock/Unlock";
     pub(crate) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
     pub(crate) const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
     pub(crate) const DEFRAGMENT: &str = "/etcdserverpb.Maintenance/Defragment";

@@ -4,6 +4,7 @@
 //! stored     one member with data   ─▶ resumed watches, new connections, lists, a snapshot, a compaction, small requests
 //! in-turn    the same, in order     ─▶ lists, a deletion of all keys, and the compaction after it
 //! leases     three members          ─▶ one renewal after the other, also with slow syncs; 2,000 clients that renew
+//! locks      three members          ─▶ a free lock is taken, and handed over
 //! failover   three members          ─▶ 2,000 clients with a watch and a lease each lose the leader
 //! ```
 //!
@@ -12,6 +13,7 @@
 mod failover;
 mod in_turn;
 mod leases;
+mod locks;
 mod sessions;
 mod stored;
 mod writer;
@@ -47,6 +49,8 @@ enum Group {
     InTurn,
     /// Renewals of leases.
     Leases,
+    /// A lock is taken and handed over.
+    Locks,
     /// Clients with watches and leases lose their member.
     Failover,
 }
@@ -115,6 +119,7 @@ async fn compare(group: Group, options: &Options, comparison: &mut Comparison<'_
                 Group::Stored => stored::measure(&subject.program, options).await,
                 Group::InTurn => in_turn::measure(&subject.program, options).await,
                 Group::Leases => leases::measure(&subject.program, options).await,
+                Group::Locks => locks::measure(&subject.program, options).await,
                 Group::Failover => failover::measure(&subject.program, options).await,
             };
             rounds.push(figures.with_context(|| format!("{group:?}: {}", subject.name))?);

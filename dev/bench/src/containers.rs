@@ -16,6 +16,7 @@ mod loads;
 mod members;
 mod probe;
 mod retrying;
+pub(crate) mod soak;
 mod table;
 mod verdict;
 mod watcher;
@@ -71,17 +72,21 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+    until_signal(run_cells(options, out)).await
+}
+
+async fn until_signal(work: impl Future<Output = Result<()>>) -> Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
 
-    // A signal drops the running cell, which kills its members and removes their cgroups.
+    // A signal drops the work, which kills its members and removes their cgroups.
     tokio::select! {
         biased;
         _ = interrupt.recv() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
         _ = hangup.recv() => bail!("the terminal was closed"),
-        result = Box::pin(run_cells(options, out)) => result,
+        result = Box::pin(work) => result,
     }
 }
 

@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use testkit::ports::PortBlock;
-use testkit::{Authority, Member, PATIENCE, http1, serve_all};
+use testkit::{Authority, Member, PATIENCE, Setup, http1, serve_all};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -79,7 +79,17 @@ impl Deployment {
         layout: Layout,
         directory: TempDir,
     ) -> Result<Deployment> {
-        let mut setup = program.setup(&directory.path().join("data"));
+        let setup = program.setup(&directory.path().join("data"));
+        Deployment::start_with(setup, layout, directory, |setup, _| setup).await
+    }
+
+    /// `adapt` changes the setup of the member with an index.
+    pub(crate) async fn start_with(
+        mut setup: Setup,
+        layout: Layout,
+        directory: TempDir,
+        adapt: impl Fn(Setup, usize) -> Setup,
+    ) -> Result<Deployment> {
         let tls = (layout.links != Links::Plain)
             .then(|| write_certificates(directory.path()))
             .transpose()?;
@@ -98,6 +108,7 @@ impl Deployment {
         for (member, index) in members.iter_mut().zip(0..) {
             let address = metrics_ports.address(index);
             member.setup.flags.push(format!("--listen-metrics-urls=http://{address}"));
+            member.setup = adapt(member.setup.clone(), index.into());
         }
         serve_all(&mut members)?;
         let mut deployment = Deployment { members, metrics_ports, tls, has_slow_syncs, directory };

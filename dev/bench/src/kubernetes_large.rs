@@ -264,7 +264,7 @@ impl Run<'_, '_> {
 }
 
 /// Ignores errors, because the members delete files meanwhile.
-fn allocated_bytes(path: &Path) -> u64 {
+pub(crate) fn allocated_bytes(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| allocated_bytes(&entry.path())).sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512 / file.nlink().max(1)),

@@ -30,6 +30,7 @@
 //!                                     ─▶ standbys, a switch and three regions, over links with a delay
 //! bench containers --server bin/metastore --etcd PATH
 //!                                     ─▶ refusals, kills and peak memory of both in memory cgroups
+//! bench soak --server bin/metastore   ─▶ memory, files and threads of three members during an hour
 //! bench threads --server memory=bin/metastore
 //!                                     ─▶ CPU time of the serial threads beside 2 and 96 others
 //! bench shared-writes --server bin/metastore
@@ -121,6 +122,8 @@ enum Command {
     Regions(regions::Options),
     /// MetaStore and etcd in memory cgroups: refusals, kills, peak memory, and service for others
     Containers(containers::Options),
+    /// Three members in small containers under a constant load: nothing may grow
+    Soak(containers::soak::Options),
     /// CPU time of the threads that order and apply writes, with 2 and with 96 threads for clients
     Threads(threads::Options),
     /// Writes and locks that a get shares with those of other threads; needs x86-64 and ptrace
@@ -164,6 +167,7 @@ fn measure(
         Command::Migration(options) => runtime.block_on(migration::run(&options, out, table)),
         Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out, table)),
         Command::Containers(options) => runtime.block_on(containers::run(&options, out)),
+        Command::Soak(options) => runtime.block_on(containers::soak::run(&options, out)),
         Command::Threads(options) => runtime.block_on(threads::run(&options, out, table)),
         Command::SharedWrites(options) => {
             runtime.block_on(shared_writes::run(&options, out, table))

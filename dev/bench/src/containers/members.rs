@@ -123,10 +123,15 @@ fn setup(cell: Cell, options: &Options) -> Result<Setup> {
         Server::Rocksdb => setup.flags(["--engine=rocksdb"]),
     };
 
-    // Only the inner shell enters the cgroup, so the memory of `strace` does not count.
     let prefix = if etcd.is_some() { String::new() } else { cores::command_prefix(cores)? };
+    Ok(entering_cgroup(setup, &prefix))
+}
+
+/// The member enters the cgroup in `$CGROUP_PROCS`. The program in `prefix` does not, so the memory
+/// of `strace` does not count.
+pub(super) fn entering_cgroup(setup: Setup, prefix: &str) -> Setup {
     let enter = r#"echo $$ >"$CGROUP_PROCS" && exec "$0" "$@""#;
-    Ok(setup.after_shell_line(&format!(r#"exec {prefix} sh -c '{enter}' "$0" "$@""#)))
+    setup.after_shell_line(&format!(r#"exec {prefix} sh -c '{enter}' "$0" "$@""#))
 }
 
 impl Process {

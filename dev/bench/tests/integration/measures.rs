@@ -85,6 +85,8 @@ fn the_work_of_many_clients_is_measured() {
         "5 clients renew a lease each: CPU time per renewal",
         "time until all 5 watchers are current",
         "leases lost",
+        "taking a free lock: median time",
+        "handing a lock over: median time",
     ];
     for what in rows.into_iter().chain(slow) {
         let (_, measured) = table.split_once(&format!("\n| {what} | memory | ")).expect(what);
