@@ -118,8 +118,17 @@ async fn refusals_have_their_reason() {
 async fn a_request_that_was_never_sent_is_known_to_have_no_effect() {
     let [port] = free_ports();
     let config = Config::new([format!("127.0.0.1:{port}")]);
-    let limit = Duration::from_millis(300);
-    let error = Client::connect(config.request_timeout(limit)).await.unwrap_err();
+    let config = config.request_timeout(Duration::from_millis(300));
+
+    // On a busy machine the time may end during an attempt, whose outcome is then unknown.
+    let deadline = std::time::Instant::now() + testkit::PATIENCE;
+    let error = loop {
+        match Client::connect(config.clone()).await.unwrap_err() {
+            Error::Timeout { .. } if std::time::Instant::now() < deadline => {}
+            error => break error,
+        }
+    };
+
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
     assert!(!error.may_have_been_executed() && error.is_temporary());
 }
