@@ -12,7 +12,8 @@
 //! | `formats` | keys and values as text |
 //!
 //! `maud` escapes all text. `GET` changes nothing. All URLs are relative, because a proxy may serve the console under any path.
-//! The modules in `assets` only keep pages live, draw charts, sort tables, and add keyboard shortcuts.
+//! The modules in `assets` only keep pages live, draw charts, sort tables, and add keyboard
+//! shortcuts.
 
 mod assets;
 mod formats;

@@ -24,7 +24,8 @@ pub(crate) struct Lock {
     /// The name of the lock, and a command with its arguments.
     #[arg(value_name = "NAME [COMMAND]")]
     arguments: Vec<OsString>,
-    /// After this many seconds, or a duration such as 5m, without contact to the cluster, another one gets the lock.
+    /// After this many seconds, or a duration such as 5m, without contact to the cluster, another
+    /// one gets the lock.
     #[arg(long, value_parser = parse_ttl, default_value = "10")]
     ttl: i64,
 }

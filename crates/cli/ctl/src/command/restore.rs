@@ -105,7 +105,7 @@ impl Restore {
         let keys = if self.prefix { Selection::Prefix(key) } else { Selection::Key(key) };
         let Earlier { revision, kvs, origin } = self.earlier(context, cluster, &keys).await?;
 
-        // Until now, the program that reads a backup has shown its own progress.
+        // This line starts late, because the program that opens a backup shows its own.
         let cluster = &cluster.with_progress();
         let kvs = kvs.inspect_ok(|kv| cluster.count(kv)).boxed();
 

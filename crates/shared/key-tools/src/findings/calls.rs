@@ -12,8 +12,8 @@ const CALL_SECONDS: f64 = 0.25;
 const SLOW_COUNT_MIN: f64 = 3.0;
 const LEADERS_PER_HOUR: f64 = 3.0;
 
-/// The calls that should be quick, and should succeed. Others wait for a lock, hash a password, read
-/// all data, or belong to the survey.
+/// The calls that should be quick, and should succeed. Others wait for a lock, hash a password,
+/// read all data, or belong to the survey.
 const DATA_CALLS: [&str; 9] = [
     "Range",
     "Put",

@@ -83,7 +83,7 @@ impl<'a> Members<'a> {
             }
         }
 
-        // The others repeat what a member waits for.
+        // A warning about a member's wait is left out, because that is a finding already.
         let warnings = self.survey.cluster().into_iter().flat_map(|it| &it.warnings);
         let waits = || self.all.iter().filter_map(Member::wait);
         for warning in warnings.filter(|it| !waits().any(|wait| it.contains(wait))) {
@@ -272,7 +272,7 @@ impl<'a> Member<'a> {
         self.progress.map(|it| it.repair_wait.as_str()).filter(|wait| !wait.is_empty())
     }
 
-    /// Its own report would say the same, with the remedy.
+    /// Reports what the member waits for, unless its own report says so with the remedy.
     fn find_wait(&self, found: &mut Found) {
         if let Some(wait) = self.wait().filter(|_| !self.report.is_some_and(Report::is_waiting)) {
             found.add(Kind::Repair, format_args!("{} {wait}", self.name), "docs/repair.md");

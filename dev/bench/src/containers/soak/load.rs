@@ -1,7 +1,7 @@
 //! A load whose live data is constant.
 //!
-//! In each round a new client connects, logs in, watches, takes a lease, writes and lists. It leaves
-//! without cleaning up, so the members must end its watch, its lease and its token.
+//! In each round a new client connects, logs in, watches, takes a lease, writes and lists. It
+//! leaves without cleaning up, so the members must end its watch, its lease and its token.
 
 use std::cell::Cell;
 use std::fmt;

@@ -52,7 +52,8 @@ async fn a_backup_and_its_restore_outlast_a_fault_at_each_of_their_requests() {
             _ => "--backup-request-timeout=1m",
         };
 
-        // Two tasks of the member may check its first backup together, and one would get both.
+        // Two tasks of the member may check its first backup together, so that one of them would
+        // get two short bodies.
         let is_short = matches!(fault, Fault::Once(Failure::ShortBody));
         let s3 = S3::start();
         s3.set_fault(Some(if is_short { Fault::ShortFirstDownloads } else { fault }));
