@@ -134,7 +134,7 @@ async fn requests_that_are_never_finished_take_bounded_memory() {
     let (_, index, _) = tokio::time::timeout(PATIENCE, first_answer).await.expect("one is refused");
     let reply = &last[index].reply;
     assert_eq!(reply.text, "etcdserver: too many requests", "{reply:?}");
-    let grown_mib = resident_mib() - before_mib;
+    let grown_mib = resident_mib().saturating_sub(before_mib);
     assert!(grown_mib <= GROWTH_MIB_MAX, "{grown_mib} MiB");
     member.kv().await.put(put("a", "1")).await.expect("others are served");
 }

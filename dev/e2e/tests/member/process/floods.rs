@@ -8,6 +8,7 @@ use metastore_proto::etcdserverpb::LeaseKeepAliveRequest;
 use prost::Message as _;
 use testkit::Member;
 use testkit::PATIENCE;
+use testkit::Setup;
 use testkit::grpc::{Call, Connection};
 use testkit::http1;
 use testkit::metrics::{samples, value};
@@ -203,7 +204,8 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
     // The HTTP library cuts a path at `#`, so the member does not see the padding.
     let padded = |path| format!("{path}#{padding}");
     let grown_kib = async |path: &str, content_type, frames: &[(u8, &[u8])]| {
-        let member = Member::start(&[]);
+        // Otherwise the pages that the startup has freed count for one more second.
+        let member = Setup::new().envs([("MIMALLOC_PURGE_DELAY", "0")]).start();
         let mut socket =
             TcpStream::connect(("127.0.0.1", member.client_port)).await.expect("connect");
         socket.write_all(PREFACE_AND_SETTINGS).await.expect("sent");
