@@ -1,7 +1,7 @@
 //! Alarms and the quota.
 //!
 //! While a NOSPACE alarm is active, commands that grow the data are refused; while a CORRUPT alarm is active, all that change
-//! it. Alarms stay until an operator clears them, except that a member clears the alarm of its own disk.
+//! it. Alarms stay until an operator clears them, except that a member clears the alarm of its own disk or memory.
 //!
 //! A full disk is different from a reached quota: the member falls behind, and the others go on without it. So its alarm refuses nothing as long as a majority of the voters has room.
 //!

@@ -5,7 +5,7 @@
 //! | `Meta` | name | see [`meta`] | `applied` → log index 17, term 2 |
 //! | `Lease` | lease id, 8 bytes big-endian | `LeaseRow` | `…32695410dcc0ca06` → ttl 60 s, deadline |
 //! | `Member` | member id, 8 bytes big-endian | `MemberRow` | `8e9e05c52164694d` → `default`, URLs |
-//! | `Alarm` | member id, alarm type (one byte, or four) | empty | `8e9e05c52164694d`, 1 (NOSPACE) |
+//! | `Alarm` | member id, alarm type (one byte, or four) | empty, `disk` or `following` | `8e9e05c52164694d`, 1 (NOSPACE) |
 //! | `User` | name | [`UserRow`](crate::auth::UserRow) | `ada` → hash of the password, roles |
 //! | `Role` | name | [`RoleRow`](crate::auth::RoleRow) | `reader` → read `a` to `b` |
 //! | `Token` | SHA-256 of the token | [`Token`](crate::auth::Token) | → `ada`, deadline |
