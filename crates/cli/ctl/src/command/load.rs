@@ -1,14 +1,19 @@
 //! Requests of several clients at the same time, and how they were answered: for `bench` and `check`.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::output::Text;
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use metastore_client::{Client, Error, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
+use tokio::signal::unix::SignalKind;
 
 // No documentation: it would replace that of the commands.
 #[derive(Args, Clone, Copy, Debug)]
@@ -100,18 +105,34 @@ pub(super) fn report_errors(errors: &mut [String], text: &mut Text) {
 }
 
 /// Lets each client `send` its requests, and returns all answers.
+///
+/// Ctrl-C sets the flag that `send` gets. This then fails, but only after the last answer, so that
+/// no put follows the deletion of the keys.
 pub(super) async fn send_all<F>(
     clients: Vec<Client>,
-    send: impl Fn(Client) -> F,
+    send: impl Fn(Client, Arc<AtomicBool>) -> F,
 ) -> Result<Answers, Failure>
 where
     F: Future<Output = Answers> + Send + 'static,
 {
-    let senders: Vec<_> =
-        clients.into_iter().map(|client| tokio::spawn(send(client).boxed())).collect();
+    let mut interrupt = signals::catch(SignalKind::interrupt())
+        .map_err(|error| Failure::error(error.to_string()))?;
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+
+    let spawn = |client| tokio::spawn(send(client, Arc::clone(&is_interrupted)).boxed());
+    let mut senders = join_all(clients.into_iter().map(spawn));
+    let results = tokio::select! {
+        results = &mut senders => results,
+        _ = interrupt.recv() => {
+            is_interrupted.store(true, Ordering::Relaxed);
+            senders.await;
+            return Err(Failure::new(Exit::Interrupted, "interrupted"));
+        }
+    };
+
     let mut all = Answers::default();
-    for sender in senders {
-        let one = sender.await.map_err(|error| Failure::error(error.to_string()))?;
+    for result in results {
+        let one = result.map_err(|error| Failure::error(error.to_string()))?;
         all.times.extend(one.times);
         all.errors.extend(one.errors);
     }

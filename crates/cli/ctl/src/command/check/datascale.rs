@@ -1,7 +1,7 @@
 //! `check datascale`: the memory that a member needs for its data.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Instant;
 
 use clap::Args;
@@ -81,11 +81,13 @@ async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
 async fn write(run: &Run<'_>, load: Load) -> Result<Answers, Failure> {
     let begun = Arc::new(AtomicU32::new(0));
     let progress = Arc::new(Progress::new("write", Unit::Items("keys"), load.amount.into()));
-    let write_some = |client: Client| {
+    let write_some = |client: Client, is_interrupted: Arc<AtomicBool>| {
         let (prefix, begun, progress) = (run.prefix.to_owned(), begun.clone(), progress.clone());
         async move {
             let mut answers = Answers::default();
-            while begun.fetch_add(1, Ordering::Relaxed) < load.amount {
+            while begun.fetch_add(1, Ordering::Relaxed) < load.amount
+                && !is_interrupted.load(Ordering::Relaxed)
+            {
                 let key = random_key(&prefix, KEY_BYTES);
                 answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;
                 progress.add(1);

@@ -1,6 +1,7 @@
 //! `check perf`: whether a cluster is fast enough.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -52,7 +53,9 @@ async fn measure(run: &Run<'_>, load: Load) -> Result<(Answers, Duration), Failu
     let started = Instant::now();
     let total = u64::from(load.amount) * DURATION.as_secs();
     let progress = Arc::new(Progress::new("write", Unit::Items("keys"), total));
-    let write = |client| write(client, prefix.to_owned(), load, started, Arc::clone(&progress));
+    let write = |client, is_interrupted| {
+        write(client, prefix.to_owned(), load, started, Arc::clone(&progress), is_interrupted)
+    };
     let answers = send_all(clients, write).await?;
     Ok((answers, started.elapsed()))
 }
@@ -64,12 +67,13 @@ async fn write(
     load: Load,
     started: Instant,
     progress: Arc<Progress>,
+    is_interrupted: Arc<AtomicBool>,
 ) -> Answers {
     let clients = u32::try_from(load.clients).unwrap_or(u32::MAX);
     let mut ticks = interval(Duration::from_secs(1) * clients / load.amount);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut answers = Answers::default();
-    while started.elapsed() < DURATION {
+    while started.elapsed() < DURATION && !is_interrupted.load(Ordering::Relaxed) {
         ticks.tick().await;
         let key = random_key(&prefix, KEY_BYTES);
         answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;
