@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use e2e::until;
+use rustix::process::{Pid, Signal, kill_process};
 use testkit::PATIENCE;
 
 use crate::ctl::member::Member;
@@ -177,5 +179,22 @@ fn requests_are_measured() {
         assert_eq!(member.run("get --prefix  --keys-only"), "");
         member.run("bench grant --time 1s --rate 3 --clients 1");
         assert!(!member.run("lease list").starts_with("found 0 "));
+    }
+}
+
+#[test]
+fn an_interrupted_check_deletes_its_keys() {
+    let member = Member::each().next().expect("MetaStore");
+    let first_key = || member.run("get check/ --prefix --keys-only --limit=1");
+
+    for line in ["check perf --prefix=check/", "check datascale --load=m --prefix=check/"] {
+        let mut check = member.start_in_background(line);
+        until("it writes", async || first_key().starts_with("check/").then_some(()));
+
+        let process = Pid::from_raw(check.id().cast_signed()).expect("it is not 0");
+        kill_process(process, Signal::INT).expect("it runs");
+
+        assert_eq!(check.wait().and_then(|status| status.code()), Some(5), "{line}");
+        assert_eq!(first_key(), "", "{line}");
     }
 }
