@@ -62,6 +62,8 @@ const MAKE_TEST: [&str; 3] = [
 // Filters of nextest.
 const TOOLS: &str = "package(/^(bench|compat|file-faults|fuzz|sim|state-model|testkit|xtask)$/)";
 const WITHOUT_ROCKSDB: &str = "test(/^process::engines::a_binary_without_rocksdb_/)";
+/// The counters of coverage would be among the writes that this test counts.
+const SHARED_WRITES: &str = "test(/^counts::a_get_takes_no_shared_lock_/)";
 const SANITIZERS: &str = "test(/^fuzz::tests::sanitized::/)";
 const PACKAGES: &str = "(package(e2e) & test(/^(image|packages::booted|portable)::/))";
 const UPGRADES: &str = "test(/^cluster::upgrade::|^drill::an_upgraded_cluster_\
@@ -138,11 +140,19 @@ fn long(suite: &mut Suite<'_>) -> anyhow::Result<()> {
     let scale = std::env::var_os(SEARCH_SCALE).unwrap_or_else(|| "10".into());
     suite.variables.insert(SEARCH_SCALE, scale);
 
-    let filter = format!("not ({UPGRADES} | {SANITIZERS} | {PACKAGES} | {WITHOUT_ROCKSDB})");
+    let others = [UPGRADES, SANITIZERS, PACKAGES, WITHOUT_ROCKSDB, SHARED_WRITES];
+    let filter = format!("not ({})", others.join(" | "));
     suite.begin_coverage()?;
     suite.run_tests("all", &["--run-ignored=all", "-E", &filter])?;
     suite.run_doctests(WORKSPACE)?;
-    suite.end_coverage()
+    suite.end_coverage()?;
+
+    // The test exists only for this processor.
+    if cfg!(target_arch = "x86_64") {
+        suite.run_tests("all", &["-E", SHARED_WRITES])?;
+    }
+
+    Ok(())
 }
 
 fn file_faults(suite: &mut Suite<'_>) -> anyhow::Result<()> {
