@@ -1,5 +1,7 @@
 //! Large ranges, read in parts.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
+
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
@@ -32,6 +34,11 @@ pub struct Pages {
     rest: Option<Rest>,
     reading: Resumable<Result<Page, Error>>,
 }
+
+// Programs may rely on these traits, which tonic's stream lacks. A read takes the stream out of
+// `rest`, so a panic cannot leave it there half read.
+impl UnwindSafe for Pages {}
+impl RefUnwindSafe for Pages {}
 
 impl Client {
     /// Reads a range of any size in the order of its keys. Changes in the meantime have no influence on the result.
@@ -168,3 +175,9 @@ impl Pages {
         self.revision
     }
 }
+
+#[cfg(test)]
+const _: () = {
+    const fn may_cross_catch_unwind<T: UnwindSafe + RefUnwindSafe>() {}
+    may_cross_catch_unwind::<Pages>();
+};
