@@ -41,6 +41,7 @@ FEATURES :=
 TEST_FEATURES :=
 endif
 SERVER = "$$(scripts/target-dir)/$(if $(filter fast,$(PROFILE)),fast,debug)/metastore"
+ETCD_TESTS := cargo run --quiet --locked --package compat --bin conformance --
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## /make \1\t/' | expand -t 18
@@ -104,12 +105,12 @@ compat: ## builds etcd, etcdctl and etcdutl 3.7 from their Go modules and links 
 	@built=$$(compat/build); ln -sf "$$built"/{etcd,etcdctl,etcdutl} compat/bin/
 	@echo "linked etcd, etcdctl and etcdutl into compat/bin"
 
-conformance: ## runs etcd's end-to-end tests and robustness checks, and Kubernetes' storage suites; ENGINE=rocksdb
-	@scripts/prepare '$(ENGINE)'
-	@scripts/with-ccache cargo xtask conformance --engine '$(ENGINE)'
-	@scripts/with-ccache cargo xtask conformance --engine '$(ENGINE)' --keyspace
-	@compat/robustness/run "$$(scripts/target-dir)/fast/metastore" '$(ENGINE)'
-	@compat/kubernetes/run "$$(scripts/target-dir)/fast/metastore" '$(ENGINE)'
+conformance: ## judges the binary of make build with etcd's end-to-end tests and robustness checks, and Kubernetes' storage suites; ENGINE=rocksdb
+	@$(MAKE) --no-print-directory build ENGINE=rocksdb
+	@$(ETCD_TESTS) --subject bin/metastore --engine '$(ENGINE)'
+	@$(ETCD_TESTS) --subject bin/metastore --engine '$(ENGINE)' --keyspace
+	@compat/robustness/run bin/metastore '$(ENGINE)'
+	@compat/kubernetes/run bin/metastore '$(ENGINE)'
 
 fmt: ## formats all sources
 	cargo fmt --all
