@@ -33,7 +33,7 @@ pub(super) fn open(home: &Path, master: Option<&MasterKeys>, target: &Path) -> R
         Some(Loss::Damage(at)) if Some(at.segment) < member.copy.last_segment || at.offset == 0 => {
             bail!("{at} is damaged or missing: {ADVICE}")
         }
-        Some(Loss::Damage(at) | Loss::Short(at)) => {
+        Some(Loss::Damage(at) | Loss::Short(at) | Loss::TornEnd(at)) => {
             Some(format!("{at} was copied during a write, or is damaged: later changes are left out"))
         }
         Some(Loss::Gap | Loss::NoLog) => bail!("no log continues its saved state: {ADVICE}"),

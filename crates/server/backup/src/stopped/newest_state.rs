@@ -22,6 +22,8 @@ pub(crate) enum Loss {
     Damage(Place),
     #[error("The log is cut off: {0}. Later changes are lost.")]
     Short(Place),
+    #[error("The last write is unfinished or damaged: {0}. If it was acknowledged, it is lost.")]
+    TornEnd(Place),
     #[error("The log is lost. The changes after the saved state are missing.")]
     NoLog,
     #[error("The log does not continue the saved state. Later changes are lost.")]
@@ -35,7 +37,7 @@ pub(crate) enum Loss {
 impl Loss {
     pub(crate) fn place(self) -> Option<Place> {
         match self {
-            Loss::Damage(place) | Loss::Short(place) => Some(place),
+            Loss::Damage(place) | Loss::Short(place) | Loss::TornEnd(place) => Some(place),
             Loss::NoLog | Loss::Gap | Loss::CopiedLog => None,
         }
     }
@@ -73,7 +75,10 @@ fn readable_log(
     let mut loss = member.copy.has_copied_log.then_some(Loss::CopiedLog);
     loop {
         let LogFault { error, last } = match read_log(&member.config, &mut member.data_dir) {
-            Ok(log) => return Ok((log, loss)),
+            Ok(log) => {
+                let torn_end = log.as_ref().and_then(CheckedLog::cut).map(Loss::TornEnd);
+                return Ok((log, loss.or(torn_end)));
+            }
             Err(fault) => fault,
         };
         let found = match error {

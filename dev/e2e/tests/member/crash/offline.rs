@@ -59,6 +59,20 @@ fn save_and_restore(server_flags: &'static [&'static str], flags: &[&str]) {
     assert!(matches!(outcome, Outcome::Prefix(last) if last > 10), "{outcome:?}");
 }
 
+#[test]
+fn repair_reports_a_damaged_write_at_the_end_of_the_log() {
+    let original = Original::new(&[], small(40), 0, &Stop::Kill);
+    let copy = original.copy();
+    std::fs::remove_dir_all(copy.data().join("member/snap/db/log-copy")).expect("it has a copy");
+
+    let (offset, frame) = frames(&copy.newest_segment()).pop().expect("a record");
+    change(&copy.newest_segment(), |bytes| bytes[offset + frame.bytes - 1] ^= 1);
+
+    let (code, text) = offline(&copy, "repair", &[], &["saved.db"]);
+    let warning = format!("at byte {offset}. If it was acknowledged, it is lost.");
+    assert!(code == 0 && text.contains(&warning), "{text}");
+}
+
 /// Leaves the files as they were.
 fn check_finds_the_loss_of_the_only_snapshot(restored: &Copy<'_>, flags: &[&str]) {
     let mut files = restored.data().join("member/snap/db/snap").read_dir().expect("a directory");
