@@ -1,6 +1,6 @@
 //! Measures compactions for the metrics, and logs their end.
 
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use config::duration;
 use state::{Revision, State};
@@ -24,9 +24,15 @@ struct RunningCompaction {
 }
 
 impl CompactionTimes {
+    /// The startup has finished the last compaction, which a stop may have interrupted.
     pub(crate) fn new(state: &State) -> CompactionTimes {
+        let compacted = state.reader().compacted();
         let removed_versions = state.totals().removed_versions;
-        CompactionTimes { compacted: state.reader().compacted(), removed_versions, running: None }
+        if compacted.is_some() {
+            log_end(compacted, None, removed_versions);
+        }
+
+        CompactionTimes { compacted, removed_versions, running: None }
     }
 
     /// A sweep that began at this time has ended.
@@ -49,12 +55,16 @@ impl CompactionTimes {
                 .data
                 .last_compaction
                 .set(signed(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()));
-            tracing::info!(
-                "compact-revision" = compacted.map(|revision| revision.0),
-                took = duration::text(took),
-                "number-of-keys-compacted" = ended.removed_versions,
-                "finished scheduled compaction"
-            );
+            log_end(compacted, Some(took), ended.removed_versions);
         }
     }
+}
+
+fn log_end(compacted: Option<Revision>, took: Option<Duration>, removed_versions: u64) {
+    tracing::info!(
+        "compact-revision" = compacted.map(|revision| revision.0),
+        took = took.map(duration::text),
+        "number-of-keys-compacted" = removed_versions,
+        "finished scheduled compaction"
+    );
 }

@@ -55,6 +55,23 @@ async fn a_compaction_pauses_after_each_batch() {
     assert!(begun.elapsed() >= Duration::from_millis(400), "five batches: {:?}", begun.elapsed());
 }
 
+#[tokio::test]
+async fn the_end_of_an_interrupted_compaction_is_logged() {
+    let pauses = ["--compaction-batch-limit=100", "--compaction-sleep-interval=1h"];
+    let mut member = Member::start(&pauses);
+    let compaction = supersede_versions(member.channel().await).await;
+    let mut kv = member.kv().await;
+    kv.compact(pb::CompactionRequest { physical: false, ..compaction }).await.expect("compact");
+
+    // Later records say that the compaction is committed, so the startup itself applies it.
+    supersede_versions(member.channel().await).await;
+    member.kill();
+    member.set_flags(&[]).serve();
+
+    let line = member.wait_for_line("finished scheduled compaction");
+    assert!(line.contains("compact-revision=8"), "{line}");
+}
+
 fn process_status(member: &Member) -> String {
     std::fs::read_to_string(format!("/proc/{}/status", member.process().id())).expect("it runs")
 }
