@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 use crate::client::PADDING_BYTES;
 use crate::fixture::Fixture;
 use crate::history::EMPTY_REVISION;
+use crate::image::Image;
 use crate::paths::is_snapshot;
 use crate::process::{Process, State, poll};
 use crate::promises::{self, Expected};
@@ -59,7 +60,7 @@ pub(crate) fn run(fixture: &Fixture, failure: Failure, report: &Report<'_>) {
         }
 
         if !life.has_run_consensus {
-            findings.note(promises::keeps_in_place(&before.filter(is_snapshot), &left));
+            findings.note(promises::keeps_in_place(&needed_snapshots(before, &left), &left));
         }
         if life.acknowledged > EMPTY_REVISION {
             offline::check(machine)?;
@@ -78,6 +79,14 @@ pub(crate) fn run(fixture: &Fixture, failure: Failure, report: &Report<'_>) {
             Life { .. } => "EIO ends the service until a restart",
         })
     });
+}
+
+/// A new snapshot replaces the oldest. A member can save one before its log says that it runs.
+fn needed_snapshots(before: &Image, left: &Image) -> Image {
+    let has_saved = left.paths().any(|path| is_snapshot(path) && before.get(path).is_none());
+    let replaced = before.paths().find(|path| has_saved && is_snapshot(path));
+
+    before.filter(|path| is_snapshot(path) && Some(path) != replaced)
 }
 
 struct Life {
@@ -191,6 +200,17 @@ pub(crate) fn build_library() -> Result<()> {
 
     machine::run(Command::new("cc").args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(&built))?;
     Ok(built.persist(library)?)
+}
+
+#[test]
+fn only_a_new_snapshot_may_replace_the_oldest() {
+    let image = |names: &[&str]| names.iter().fold(Image::default(), |it, name| it.with(name, ""));
+    let before = image(&["1.snap", "2.snap"]);
+    let is_kept = |left| promises::keeps_in_place(&needed_snapshots(&before, &left), &left).is_ok();
+
+    assert!(is_kept(image(&["2.snap", "3.snap"])));
+    assert!(!is_kept(image(&["2.snap", "3.tmp"])));
+    assert!(!is_kept(image(&["1.snap", "3.snap"])));
 }
 
 #[test]
