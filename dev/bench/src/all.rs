@@ -23,13 +23,13 @@ use crate::report::Table;
 use pages::Pages;
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
-const SECTIONS: [(&str, &str); 18] = [
+const SECTIONS: [(&str, &str); 17] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     ("limits", "limits ONE --only=stalled,compaction --keys=50000 --seconds=1 --rounds=1"),
     ("floods", "limits ONE --only=bounded --seconds=1"),
     ("interfaces", "interfaces ONE --seconds=0.3 --rounds=3"),
     ("security", "security ONE --seconds=1 --rounds=3"),
-    ("stored", "clients BOTH ETCD SHRINK ROUNDS --only=stored"),
+    ("stored", "clients BOTH ETCD SHRINK --rounds=1 --only=stored"),
     ("in-turn", "clients BOTH ETCD SHRINK --rounds=1 --only=in-turn"),
     ("leases", "clients BOTH ETCD SHRINK ROUNDS --only=leases"),
     ("locks", "clients BOTH ETCD SHRINK ROUNDS --only=locks"),
@@ -39,7 +39,6 @@ const SECTIONS: [(&str, &str); 18] = [
     ("migration", "migration BOTH ETCD --keys=50000"),
     ("keyspaces", "keyspaces MEMORY ETCD SHRINK"),
     ("regions", "regions MEMORY SHRINK"),
-    ("kubernetes-large", "kubernetes-large NAMED_ROCKSDB ETCD GIGABYTES ROUNDS --members=1"),
     ("kubernetes-cluster", "kubernetes-large NAMED_ROCKSDB ETCD GIGABYTES --members=3"),
     ("scale", "scale ROCKSDB --keys=2000000 --requests=100000 --settle=4"),
 ];
@@ -50,7 +49,7 @@ const SECTIONS: [(&str, &str); 18] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, in-turn, leases, locks, reconnects, keyspaces, regions and those of Kubernetes
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, in-turn, leases, locks, reconnects, keyspaces, regions and kubernetes-cluster
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all tables but --sections. Use it on the machine that the page names

@@ -37,7 +37,7 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
         |line: &&str| !["|", "Measured on", "Not measured"].iter().any(|it| line.starts_with(it));
     assert!(old.lines().filter(is_text).eq(new.lines().filter(is_text)), "{new}");
     assert!(!new.contains("| … RocksDB"), "a row of the old table\n{new}");
-    assert!(new.contains("<!-- bench: kubernetes-large -->\nNot measured.\n"), "{new}");
+    assert!(new.contains("<!-- bench: kubernetes-cluster -->\nNot measured.\n"), "{new}");
     for load in ["Kubernetes, 200 writes/s", "… bare gRPC", "put to 1,000 watch streams"] {
         let row = new.lines().find(|line| line.starts_with(&format!("| {load} | ")));
         let cells: Vec<&str> = row.expect(load).split(" | ").collect();
