@@ -1,4 +1,4 @@
-// Measures the first paint of pages with a million keys, and prints the table for docs/performance-details.md.
+// Measures the first paint of pages with a million keys, and prints a table.
 //
 //   NODE_PATH=$(crates/server/console/browser/install) METASTORE=bin/metastore METASTORECTL=bin/metastorectl \
 //     FIRST_PORT=23000 DATA_DIR=/tmp node crates/server/console/browser/first-paint.js
