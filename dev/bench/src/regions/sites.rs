@@ -1,6 +1,7 @@
 //! A cluster whose members reach each other through a [`Network`]. They have numbers from 1 on, the voters first.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -94,7 +95,8 @@ impl Sites {
 
     /// `metastorectl` at the first member.
     pub(super) fn ctl(&self, line: &str) -> Command {
-        let mut command = bare(self.program.binary(), self.folder.path());
+        // The path of the binary may be relative to the directory of the benchmark.
+        let mut command = bare(self.program.binary(), Path::new("."));
         command.args(["ctl", "--endpoints", &self.address(1).to_string()]).args(line.split(' '));
         command
     }

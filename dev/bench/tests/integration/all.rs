@@ -24,8 +24,9 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
         "--sections=interfaces,keyspaces,regions",
         "--without-rocksdb",
     ]);
-    // The same binary stands in for etcd.
-    bench.arg("--server").arg(metastore()).arg("--etcd").arg(metastore());
+    // The same binary stands in for etcd. `make bench` also names both by relative paths.
+    bench.current_dir(metastore().parent().expect("a directory"));
+    bench.args(["--server=./metastore", "--etcd=./metastore"]);
     let output = bench.arg("--docs").arg(docs.path()).output().expect("it starts");
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{progress}");
