@@ -81,7 +81,7 @@ image: ## leaves only the container image in dist; it needs no registry and no d
 	@scripts/prepare image static
 	cargo xtask image
 
-bench: compat build ## measures MetaStore and etcd for an hour, and rewrites the tables and the chart in docs; PGO=yes
+bench: compat build ## measures MetaStore and etcd for up to an hour, and rewrites the tables and the chart in docs; PGO=yes
 	@scripts/bench $(if $(filter memory,$(ENGINE)),--without-rocksdb)
 
 test: ## tests the product: its crates, a cluster of three and a short simulation; ENGINE=rocksdb
