@@ -86,6 +86,10 @@ impl Load {
         let connection = log_in(endpoint).await?;
         let mut events = watch(&connection, &prefix).await?;
 
+        // These are the oldest keys, so they are read from files. Without such reads, the block
+        // cache of RocksDB would still be filling in the second half of the run.
+        connection.call::<()>(method::RANGE, &prefix_range(&prefix)).await?;
+
         let grant = pb::LeaseGrantRequest { ttl: TTL_S, id: 0 };
         let pb::LeaseGrantResponse { id, .. } =
             connection.call(method::LEASE_GRANT, &grant).await?;
