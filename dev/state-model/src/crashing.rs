@@ -69,6 +69,10 @@ impl Engine for CrashingMemory {
         self.with(|engine| engine.commit(batch))
     }
 
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.with(|engine| engine.commit_step(batch))
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         self.with(|engine| engine.view())
     }

@@ -7,7 +7,7 @@ use state::alarms::Quota;
 use state::apply::{CommandReply, CommittedEntry, Payload};
 use state::command::{Command, Operation, Principal, begin_batch, push_command};
 use state::engine::Engine;
-use state::outcome::Event;
+use state::outcome::{Event, UnlistedKeys};
 use state::state::SweepProgress;
 use state::{ClusterTime, LogIndex, RequestId, State, Term};
 
@@ -24,6 +24,7 @@ pub struct Harness {
     /// Whether readers wait for the end of a turn of several entries.
     pub in_turn: bool,
     pub events: Vec<Event>,
+    pub unlisted: Vec<UnlistedKeys>,
 }
 
 impl Harness {
@@ -42,6 +43,7 @@ impl Harness {
             principal: Principal::Member,
             in_turn: false,
             events: Vec::new(),
+            unlisted: Vec::new(),
         }
     }
 
@@ -91,13 +93,15 @@ impl Harness {
     }
 
     pub fn publish(&mut self) {
-        let events = self.state.publish().events;
-        self.events.extend(events);
+        let changes = self.state.publish();
+        self.events.extend(changes.events);
+        self.unlisted.extend(changes.unlisted);
     }
 
     /// Opens `engine` and replays the log from its applied index on. Returns the number of replayed entries.
     pub fn restart(&mut self, engine: Box<dyn Engine>) -> u64 {
         let mut state = State::open(engine, self.quota).expect("what an engine kept opens");
+        state.set_bounds(self.state.bounds());
         let applied = state.applied();
         let kept = usize::try_from(applied.0).expect("a short log");
         for (offset, (term, batch)) in self.log.iter().enumerate().skip(kept) {

@@ -226,11 +226,11 @@ fn show_auth(harness: &Harness) -> String {
     let state = if auth.is_enabled { "on" } else { "off" };
     let mut out = format!("{state}, auth revision {}\n", auth.revision);
     for name in auth.user_names() {
-        let roles = auth.user(name).expect("listed").row.roles.join(" ");
+        let roles = auth.user(&name).expect("listed").row.roles.join(" ");
         writeln!(out, "user {name}: {roles}").expect("a string takes everything");
     }
     for name in auth.role_names() {
-        let permissions = auth.role(name).expect("listed").row.permissions.iter();
+        let permissions = auth.role(&name).expect("listed").row.permissions.iter();
         let permissions = permissions.map(|given| {
             let kind = ["read", "write", "both"][usize::try_from(given.kind).expect("a kind")];
             format!("{kind} [{}, {})", text(&given.key), text(&given.range_end))

@@ -15,6 +15,7 @@ use state::checkpoint::{CheckpointWriter, restore};
 use state::command::Range;
 use state::engine::EngineView;
 use state::engine::memory::MemoryEngine;
+use state::limits::Bounds;
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::mvcc::range::{RangeCursor, ReadError, range, range_of};
 use state::mvcc::record::Record;
@@ -22,7 +23,7 @@ use state::outcome::{RangeOutcome, Refusal};
 use state::state::SweepProgress;
 use state::txn::read_only;
 use state::view::{ReadBudget, ReadView};
-use state::{ClusterId, ClusterTime, Revision, Term, Version};
+use state::{ClusterId, ClusterTime, KeyRange, Revision, Term, Version};
 
 use super::generate::Generator;
 use super::naive::{Change, Fault, Hash, KeyValue, Model};
@@ -39,6 +40,7 @@ pub struct Stats {
     pub commands: usize,
     pub refused: usize,
     pub events: usize,
+    pub unlisted: usize,
     pub reads: usize,
     pub hashes: usize,
     pub remembered: usize,
@@ -119,11 +121,14 @@ fn show<T: Debug>(result: Result<T, ReadError>) -> String {
 impl<E: CrashingEngine> World<E> {
     fn new(seed: u64, fault: Option<Fault>) -> World<E> {
         let engine = E::new();
+        let mut disk = Harness::new(Box::new(engine.clone()));
+        disk.state.set_bounds(Bounds { turn_changes: 3, listed_deletions: 2 });
+
         World {
             rng: Rng::with_seed(seed),
             model: Model::new(fault),
             memory: Harness::new(Box::new(MemoryEngine::new())),
-            disk: Harness::new(Box::new(engine.clone())),
+            disk,
             engine,
             checkpoint: Vec::new(),
             views: Vec::new(),
@@ -140,8 +145,9 @@ impl<E: CrashingEngine> World<E> {
     fn step(&mut self) -> Result<(), String> {
         match self.rng.u32(0..200) {
             0..90 => {
-                self.entry()?;
-                if self.rng.bool() { self.publish() } else { Ok(()) }
+                let ends_turn = self.rng.bool();
+                self.entry(ends_turn)?;
+                if ends_turn { self.publish() } else { Ok(()) }
             }
             90..130 => self.read(),
             130..140 => self.read_txn(),
@@ -180,7 +186,7 @@ impl<E: CrashingEngine> World<E> {
         Ok(())
     }
 
-    fn entry(&mut self) -> Result<(), String> {
+    fn entry(&mut self, ends_turn: bool) -> Result<(), String> {
         // In steps of which the deadlines are multiples, so that some are met exactly. A batch may
         // carry an earlier time than the one before: the clock does not go back.
         let before = self.model.time_ms;
@@ -201,8 +207,9 @@ impl<E: CrashingEngine> World<E> {
             operations.push(operation);
         }
         self.stats.commands += operations.len();
-        let memory = self.memory.apply_unpublished(operations.clone());
-        let disk = self.disk.apply_unpublished(operations.clone());
+        let apply = if ends_turn { Harness::apply_all } else { Harness::apply_unpublished };
+        let memory = apply(&mut self.memory, operations.clone());
+        let disk = apply(&mut self.disk, operations.clone());
         assert_eq!((memory.len(), disk.len()), (operations.len(), operations.len()));
         for (at, (memory, disk)) in memory.into_iter().zip(disk).enumerate() {
             if memory.over_quota || disk.over_quota {
@@ -246,13 +253,26 @@ impl<E: CrashingEngine> World<E> {
         let mut found = Vec::new();
         for harness in [&mut self.memory, &mut self.disk] {
             harness.publish();
-            let events = std::mem::take(&mut harness.events);
-            let events = events.iter().map(|event| {
+            let listed = std::mem::take(&mut harness.events).into_iter().map(|event| {
                 let previous = event.previous.as_ref();
                 let previous = previous.map(|record| (record.is_put(), record.revision().0));
                 (row(&event.record), previous)
             });
-            found.push(format!("{:?}", events.collect::<Vec<_>>()));
+            let mut listed: Vec<_> = listed.collect();
+
+            // Watchers read these from the history, which `settle` compares.
+            let unlisted = std::mem::take(&mut harness.unlisted);
+            for (at, (change, _)) in events.iter().enumerate() {
+                let key = KeyRange::single(change.key.clone());
+                if change.put.is_none()
+                    && unlisted.iter().any(|bounds| bounds.within(&key).is_some())
+                    && listed.get(at) != Some(&expected[at])
+                {
+                    listed.insert(at.min(listed.len()), expected[at].clone());
+                    self.stats.unlisted += 1;
+                }
+            }
+            found.push(format!("{listed:?}"));
         }
         same(&"events", &format!("{expected:?}"), [&found[0], &found[1]])?;
         self.same_published()

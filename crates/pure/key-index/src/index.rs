@@ -16,8 +16,8 @@
 //! revisions and ignore it until it is published. Creating or deleting a key changes the slot's live bit
 //! and the counts above it.
 //!
-//! If only the engine has the values, the index is *packed* ([`KeyIndex::load_packed`]): a key with one version has neither a slot
-//! nor a record, but a few bytes in its leaf. Its next change gives it a slot, and the sweep packs it again.
+//! If only the engine has the values, the index is *packed* ([`KeyIndex::load_packed`]): it has
+//! neither slots nor records, but a few bytes for each version in its leaf. Every change edits a leaf.
 //!
 //! ```
 //! use key_index::index::KeyIndex;
@@ -45,7 +45,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::record::Record;
+use crate::record::{Record, Summary};
 use crate::types::{KeyRange, LeaseId, Revision, Version};
 
 mod block;
@@ -53,13 +53,16 @@ mod entry;
 mod garbage;
 mod heads;
 mod inner;
+mod later;
 mod leaf;
 mod loader;
+mod packed_garbage;
 mod published;
 mod published_tree;
 mod retired;
 mod rows;
 mod tree;
+mod versions;
 mod view;
 
 #[cfg(test)]
@@ -68,27 +71,32 @@ mod tests;
 use entry::{Entry, Visibility};
 use garbage::Garbage;
 pub use loader::IndexLoader;
-use published::{LIVENESS_CHANGES_MAX, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL};
+use loader::LoadedGarbage;
+use packed_garbage::PackedGarbage;
+use published::{LIVENESS_BYTES_MAX, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL};
 pub use retired::UnusedTrees;
 use tree::Tree;
 pub use view::{HistoryHold, IndexReader, IndexView, ScanEnd, ViewError};
 
-/// Packing a leaf takes about as long as dropping so many versions.
-const PACK_COST_VERSIONS: usize = 4;
+/// What a liveness change takes besides its key.
+const LIVENESS_CHANGE_BYTES: usize = 80;
 
 /// The writer's side of the index. Owned by the state machine.
 pub struct KeyIndex {
     /// As of the last change; readers see it from the next publish on.
     tree: Tree,
     published: PublishedTrees,
+    /// The kind of the tree decides which of the two is in use.
     garbage: Garbage,
+    packed_garbage: PackedGarbage,
     /// The changes that have created or deleted a key since the last publish. `None` if they are too many, or unknown.
     liveness_changes: Option<Vec<Record>>,
+    liveness_bytes: usize,
     /// The last change, published or not.
     newest: Version,
     /// Whether anything changed since the last publish.
     changed: bool,
-    /// How often writes have edited nodes of the tree since the last publish.
+    /// How often leaves have been edited since the last publish.
     edits: usize,
 }
 
@@ -112,6 +120,12 @@ pub struct Forgotten {
     pub is_put: bool,
     /// The length of its wire bytes.
     pub wire_bytes: u64,
+}
+
+impl From<&Summary<'_>> for Forgotten {
+    fn from(change: &Summary<'_>) -> Forgotten {
+        Forgotten { version: change.version, is_put: change.is_put, wire_bytes: change.wire_bytes }
+    }
 }
 
 impl Forgotten {
@@ -143,7 +157,9 @@ impl KeyIndex {
             published: PublishedTrees::new(revision, compacted, tree.clone(), ring_revisions),
             tree,
             garbage: Garbage::default(),
+            packed_garbage: PackedGarbage::default(),
             liveness_changes: Some(Vec::new()),
+            liveness_bytes: 0,
             newest: Version::default(),
             changed: false,
             edits: 0,
@@ -158,7 +174,7 @@ impl KeyIndex {
     pub fn load_packed(
         &mut self,
         loader: IndexLoader,
-        garbage: &mut dyn FnMut(&Record, Option<&Record>),
+        garbage: &mut dyn FnMut(Forgotten, Option<Forgotten>),
     ) {
         assert!(self.is_new(), "load after {:?}", self.newest);
         self.newest = loader.newest;
@@ -167,19 +183,19 @@ impl KeyIndex {
         if !self.is_new() {
             self.liveness_changes = None;
         }
-        for record in changes {
-            let previous = record.previous();
-            if previous.is_some() {
-                self.garbage.superseded_by(&record);
-            }
-            if !record.is_put() {
-                self.garbage.deleted(&record);
-            }
-            let superseded = previous.filter(Record::is_put);
-            if superseded.is_some() || !record.is_put() {
-                garbage(&record, superseded.as_ref());
-            }
+        for LoadedGarbage { change, superseded } in changes {
+            garbage(change, superseded);
         }
+    }
+
+    /// The memory of a packed index; 0 for a plain one, whose records are those of the engine.
+    pub fn packed_bytes(&self) -> u64 {
+        self.tree.bytes.packed as u64
+    }
+
+    /// How many keys exist, unpublished writes included.
+    pub fn live_keys(&self) -> u64 {
+        self.tree.count(&KeyRange::all())
     }
 
     /// Whether it has never had a change.
@@ -196,9 +212,9 @@ impl KeyIndex {
         self.tree.find(key)?.visible(Visibility::NEWEST)
     }
 
-    /// The version of `key` visible at `revision`, which may be unpublished.
-    pub fn get_at(&self, key: &[u8], revision: Revision) -> Option<Record> {
-        self.tree.find(key)?.visible(self.visibility(revision))
+    /// The version of `key` right after the change `last`, which may be unpublished.
+    pub fn get_at(&self, key: &[u8], last: Version) -> Option<Record> {
+        self.tree.find(key)?.visible(self.visibility(last))
     }
 
     /// Adds a put. Changes arrive in ascending order of their [`Version`]. Returns the put that it
@@ -208,7 +224,7 @@ impl KeyIndex {
     /// If `record` is a deletion or older than a change before it.
     pub fn put(&mut self, record: Record) -> Option<Version> {
         assert!(record.is_put(), "{:?} is not a put", record.version());
-        self.add(&record)
+        self.add(&record).map(|put| put.version)
     }
 
     /// Adds the deletion of a key that is live. (While loading also of one that is not: a sweep
@@ -218,18 +234,18 @@ impl KeyIndex {
     /// If `tombstone` is a put or older than a change before it.
     pub fn delete(&mut self, tombstone: Record) -> Option<Version> {
         assert!(!tombstone.is_put(), "{:?} is not a deletion", tombstone.version());
-        self.add(&tombstone)
+        self.add(&tombstone).map(|put| put.version)
     }
 
-    /// Visits the live keys of `range` at `revision` in ascending order, unpublished ones included
-    /// ([`Revision::MAX`]: all).
+    /// Visits the live keys of `range` right after the change `last` in ascending order, unpublished
+    /// ones included ([`Version::MAX`]: all).
     pub fn scan_at(
         &self,
         range: &KeyRange,
-        revision: Revision,
+        last: Version,
         visit: &mut dyn FnMut(Record) -> ControlFlow<()>,
     ) {
-        let visibility = self.visibility(revision);
+        let visibility = self.visibility(last);
         self.tree.scan(range, |entry| {
             entry.visible(visibility).map_or(ControlFlow::Continue(()), &mut *visit)
         });
@@ -264,7 +280,11 @@ impl KeyIndex {
         assert!(revision >= last, "publish {revision} after {last}");
         assert!(revision >= self.newest.main, "publish {revision} below {}", self.newest.main);
         let liveness_changes = self.liveness_changes.replace(Vec::new());
+        let liveness_bytes = std::mem::take(&mut self.liveness_bytes) as u64;
         if self.changed || revision > last {
+            // The ring keeps them like the nodes that the tree has replaced.
+            let are_kept = liveness_changes.is_some() && revision > last.next();
+            self.tree.bytes.replaced += if are_kept { liveness_bytes } else { 0 };
             self.published.publish(revision, self.tree.clone(), liveness_changes, self.edits);
             (self.changed, self.edits) = (false, 0);
         }
@@ -282,28 +302,45 @@ impl KeyIndex {
         self.published.compact(revision);
     }
 
+    /// Keeps all changes from `revision` on from being swept, even if they are compacted, and tells
+    /// [readers](IndexReader::kept_from) so. None of them may be swept yet. `None` ends that.
+    pub fn keep_from(&self, revision: Option<Revision>) {
+        self.published.shared().keep_from(revision.unwrap_or(Revision::MAX));
+    }
+
     /// Drops at most `limit` versions that are superseded at or below the compacted revision and
     /// that no open view can see. The effect on the tree shows with the next publish.
     pub fn sweep(&mut self, limit: usize) -> Sweep {
         let Some(compacted) = self.published.shared().compacted() else {
             return Sweep { dropped: Vec::new(), done: true, blocked: false };
         };
-        if self.garbage.is_done(compacted) {
+        if self.garbage.is_done(compacted) && self.packed_garbage.is_done(&self.tree, compacted) {
             return Sweep { dropped: Vec::new(), done: true, blocked: false };
         }
+
         let lowest_read = self.published.lowest_read().expect("the store is compacted");
+        if !self.tree.is_packed {
+            return self.sweep_plain(compacted, lowest_read, limit);
+        }
+
+        let KeyIndex { packed_garbage, tree, edits, .. } = self;
+        let sweep = packed_garbage.sweep(tree, compacted, lowest_read, limit, edits);
+        self.changed |= self.edits > 0;
+        sweep
+    }
+
+    fn sweep_plain(&mut self, compacted: Revision, lowest_read: Revision, limit: usize) -> Sweep {
         let (mut dropped, mut ended) = (Vec::new(), false);
-        for step in 0..limit {
+        for _ in 0..limit {
             if let Some(record) = self.garbage.next_superseding(lowest_read) {
                 let previous = record.cut().expect("each superseded version is unlinked once");
                 // A tombstone is dropped when it comes out of its own queue.
                 dropped.extend(previous.is_put().then(|| Forgotten::of(&previous)));
-                self.garbage.unlinked(record);
             } else if let Some(tombstone) = self.garbage.next_tombstone(lowest_read, compacted) {
                 self.remove_deleted_key(&tombstone);
                 dropped.push(Forgotten::of(&tombstone));
             } else {
-                ended = self.pack_unlinked(limit - step);
+                ended = true;
                 break;
             }
         }
@@ -322,25 +359,55 @@ impl KeyIndex {
     }
 
     /// The live bits of the tree are those after the last change.
-    fn visibility(&self, revision: Revision) -> Visibility {
-        Visibility { revision, live_only: revision >= self.newest.main }
+    fn visibility(&self, last: Version) -> Visibility {
+        Visibility { last, live_only: last >= self.newest }
     }
 
-    /// Adds a put or a deletion that the caller keeps.
+    /// Adds a put or a deletion that the caller keeps. Returns the put that it supersedes.
     ///
     /// # Panics
     /// If `record` is older than a change before it.
-    pub fn add(&mut self, record: &Record) -> Option<Version> {
-        let version = record.version();
-        assert!(version > self.newest, "{version:?} after {:?}", self.newest);
-        self.newest = version;
-        self.changed = true;
+    pub fn add(&mut self, record: &Record) -> Option<Forgotten> {
+        let superseded = match self.tree.is_packed {
+            true => self.add_to_packed(&Summary::of(record)),
+            false => self.add_to_plain(record),
+        };
+
+        // While loading, all revisions are published as one, and nobody counts in between.
+        if superseded.is_some() != record.is_put() && record.revision() > self.published.last() {
+            self.liveness_bytes += LIVENESS_CHANGE_BYTES + record.key().len();
+            self.liveness_changes.take_if(|_| self.liveness_bytes > LIVENESS_BYTES_MAX);
+            if let Some(changes) = &mut self.liveness_changes {
+                let has_value = self.tree.is_packed && record.is_put();
+                changes.push(if has_value { record.without_value() } else { record.clone() });
+            }
+        }
+        superseded
+    }
+
+    /// Adds a change that follows those of [`KeyIndex::load_packed`], before the next publish.
+    ///
+    /// # Panics
+    /// If the index is plain, or `change` is older than one before it.
+    pub fn load_change(&mut self, change: &Summary<'_>) -> Option<Forgotten> {
+        self.liveness_changes = None;
+        self.add_to_packed(change)
+    }
+
+    fn add_to_packed(&mut self, change: &Summary<'_>) -> Option<Forgotten> {
+        self.advance(change.version);
+        self.edits += 1;
+        self.tree.add_packed(change)
+    }
+
+    fn add_to_plain(&mut self, record: &Record) -> Option<Forgotten> {
+        self.advance(record.version());
         let lives = record.is_put();
         let entry = self.tree.find(record.key());
         let mut superseded = None;
         if let Some(entry) = entry {
             let previous = entry.newest();
-            superseded = entry.is_live().then(|| previous.version());
+            superseded = entry.is_live().then(|| Forgotten::of(&previous));
             // Linked before it is stored: readers of the new version may need the old one.
             record.follow(previous);
             self.garbage.superseded_by(record);
@@ -348,51 +415,27 @@ impl KeyIndex {
         if !lives {
             self.garbage.deleted(record);
         }
-        // While loading, all revisions are published as one, and nobody counts in between.
-        if superseded.is_some() != lives && version.main > self.published.last() {
-            match &mut self.liveness_changes {
-                Some(changes) if changes.len() < LIVENESS_CHANGES_MAX => {
-                    changes.push(record.clone())
-                }
-                changes => *changes = None,
-            }
-        }
         match entry {
             Some(Entry::Slot { slot, live }) if live == lives => {
                 slot.newest().replace(Some(record.clone()));
             }
             _ => {
-                self.tree.set(record.clone());
+                self.tree.set(record);
                 self.edits += 1;
             }
         }
         superseded
     }
 
-    /// Packs keys that the sweep has left with one version, for as long as it takes to drop `limit` versions. Returns whether
-    /// none is left.
-    fn pack_unlinked(&mut self, limit: usize) -> bool {
-        let mut cost = 0;
-        while cost < limit {
-            let Some(record) = self.garbage.next_unlinked() else { return true };
-            cost += 1;
-            // Many have been dropped or packed meanwhile, and need no search.
-            if record.reference_count() > 1 && self.is_newest_in_slot(&record) {
-                self.tree.pack(record.key());
-                self.changed = true;
-                cost += PACK_COST_VERSIONS;
-            }
-        }
-        false
-    }
-
-    fn is_newest_in_slot(&self, record: &Record) -> bool {
-        self.tree.find(record.key()).is_some_and(|entry| entry.ends_with(record))
+    fn advance(&mut self, version: Version) {
+        assert!(version > self.newest, "{version:?} after {:?}", self.newest);
+        self.newest = version;
+        self.changed = true;
     }
 
     /// Removes the slot of a key if this tombstone is its only version.
     fn remove_deleted_key(&mut self, tombstone: &Record) {
-        if self.is_newest_in_slot(tombstone) {
+        if self.tree.find(tombstone.key()).is_some_and(|entry| entry.ends_with(tombstone)) {
             self.tree.remove(tombstone.key());
             self.changed = true;
         }

@@ -84,7 +84,7 @@ impl Record {
 
     /// A put with its value. `sub` is its index in its transaction.
     pub fn put(sub: u32, key: &[u8], fields: PutFields, value: &[u8]) -> Record {
-        let bytes = wire::encode(key, fields, &wire::Value::Bytes(value));
+        let bytes = wire::encode(&[key], fields, &wire::Value::Bytes(value));
         let version = Version { main: fields.mod_revision, sub };
         Record::from_parts(version, RecordKind::Resident, &bytes)
     }
@@ -96,7 +96,7 @@ impl Record {
             return Record::from_parts(self.version(), self.kind(), self.bytes());
         }
         let Summary { key, version, fields, value_bytes, .. } = Summary::of(self);
-        Record::stored(version.sub, key, fields, value_bytes)
+        Record::stored(version.sub, &[key], fields, value_bytes)
     }
 
     /// A deletion.

@@ -57,6 +57,11 @@ impl Version {
         Version { main, sub: 0 }
     }
 
+    /// The highest version that `main` can have.
+    pub fn last_of(main: Revision) -> Version {
+        Version { main, sub: u32::MAX }
+    }
+
     /// The lowest version above this one.
     pub fn next(self) -> Version {
         match self.sub.checked_add(1) {

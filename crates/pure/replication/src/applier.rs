@@ -7,7 +7,7 @@
 //! ```
 //!
 //! so a client that has its answer finds its write in any read, and a watcher that has an event
-//! can read its revision.
+//! can read its revision. A backlog goes through these steps in parts; see `pace`.
 
 mod forwarding;
 mod installation;
@@ -19,8 +19,9 @@ mod queries;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod watchers;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use state::alarms::Quota;
@@ -29,10 +30,12 @@ use state::command::Principal;
 use state::keyspace::Keyspace;
 use state::mutants::{self, Mutant};
 use state::mvcc::index::UnusedTrees;
-use state::outcome::{Event, Outcome};
+use state::outcome::Outcome;
 use state::state::SweepProgress;
 use state::view::Tables;
-use state::{Changes, ClusterTime, KeyspaceId, LogIndex, MemberId, RequestId, Revision, State};
+use state::{
+    Changes, ClusterTime, KeyspaceId, LogIndex, MemberId, RequestId, Revision, State, Term,
+};
 use watch::{HubInput, StreamId, StreamInput, WatchHub};
 
 use forwarding::ForwardedQueries;
@@ -44,8 +47,10 @@ use tenants::Tenants;
 
 use crate::lessor::{AppliedLog, Lessor};
 use crate::messages::{
-    ApplierInput, ApplierOutput, ConsensusInput, Fatal, QueryReply, RaftStatus, ReceivedSnapshot,
+    ApplierInput, ApplierOutput, ConsensusInput, Fatal, Query, QueryReply, RaftStatus,
+    ReceivedSnapshot,
 };
+use crate::pace::Pace;
 use crate::peer::ToApplier;
 use crate::request_ids::{RequestIds, is_own};
 
@@ -60,6 +65,9 @@ pub trait ApplierOutputs {
     /// Empties the full queue of a watch stream, and tells the stream from which revision on it must read the
     /// history.
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput);
+
+    /// A part of a long turn has ended. Its outputs need not wait for the others.
+    fn flush(&mut self) {}
 }
 
 /// The machine that owns the data, see the module.
@@ -91,12 +99,29 @@ pub struct Applier {
     learners_max: usize,
     forwarded: ForwardedQueries,
     waiting_for_sweep: Vec<(KeyspaceId, RequestId)>,
+    /// The term of the last recovery, as the watchers know it.
+    epoch: Term,
     garbage: Garbage,
+    pace: Pace,
+    /// The keyspaces whose hub may keep history for its streams.
+    held: BTreeSet<KeyspaceId>,
     progress: Option<ProgressPublisher>,
     /// The tables that the consensus has got last.
     reported_tables: Option<Arc<Tables>>,
     /// The log continues after a snapshot that is not loaded, so its entries do not fit the data.
     lacks_snapshot: bool,
+}
+
+/// What a turn has taken from its inbox and not finished.
+#[derive(Default)]
+struct Turn {
+    /// The last entry of the turn so far.
+    applied: Option<LogIndex>,
+    is_unpublished: bool,
+    has_new_status: bool,
+    replies: Vec<CommandReply>,
+    hub_inputs: Vec<(KeyspaceId, HubInput)>,
+    queries: Vec<(RequestId, Principal, Query)>,
 }
 
 /// Superseded versions that have not been removed yet.
@@ -120,6 +145,9 @@ impl Applier {
     ) -> Applier {
         let hub = WatchHub::new(state.revision());
         Applier {
+            pace: Pace::new(&state),
+            held: BTreeSet::new(),
+            epoch: state.tables().recoveries.term(),
             state,
             hub,
             lessor: Lessor::default(),
@@ -171,27 +199,23 @@ impl Applier {
         inbox: &mut VecDeque<ApplierInput>,
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
-        let mut replies = Vec::new();
-        let mut applied = None;
-        let (mut hub_inputs, mut queries) = (Vec::new(), Vec::new());
-        let mut new_status = false;
+        let mut turn = Turn::default();
         for input in inbox.drain(..) {
             match input {
                 ApplierInput::Apply(_) if self.lacks_snapshot => {}
                 ApplierInput::Apply(entries) => {
                     for entry in entries {
-                        applied = Some(entry.index);
-                        self.apply(entry, &mut replies)?;
+                        self.apply_paced(now, entry, &mut turn, outputs)?;
                     }
                 }
                 ApplierInput::RaftStatus(status) => {
-                    new_status = true;
+                    turn.has_new_status = true;
                     self.status = status;
                 }
                 ApplierInput::Query { request, principal, query } => {
-                    queries.push((request, principal, query));
+                    turn.queries.push((request, principal, query));
                 }
-                ApplierInput::Watch(keyspace, input) => hub_inputs.push((keyspace, input)),
+                ApplierInput::Watch(keyspace, input) => turn.hub_inputs.push((keyspace, input)),
                 ApplierInput::Refused(request) => self.refused(request, now),
                 ApplierInput::MembershipRefused { request, why } => {
                     self.change_refused(request, why, now, outputs);
@@ -202,37 +226,81 @@ impl Applier {
                 ApplierInput::DiskHasRoom => self.clear_disk_alarm(now, outputs),
                 ApplierInput::Peer { from, message: ToApplier::Query { request, query } } => {
                     let is_new = self.forwarded.came_from(from, request, &query);
-                    queries.extend(is_new.then_some((request, Principal::Member, query)));
+                    turn.queries.extend(is_new.then_some((request, Principal::Member, query)));
                 }
                 ApplierInput::Peer { message: ToApplier::Reply { request, reply }, .. } => {
                     self.take_reply(request, reply, now, outputs);
                 }
                 ApplierInput::Resumed => self.lessor.resumed(now),
                 ApplierInput::Unload => {
-                    self.publish_and_reply(now, std::mem::take(&mut replies), outputs);
+                    self.publish_and_reply(now, std::mem::take(&mut turn.replies), outputs);
                     self.unload();
                 }
                 ApplierInput::Install(ReceivedSnapshot(engine)) => {
-                    applied = Some(self.install(engine, outputs)?);
+                    turn.applied = Some(self.install(engine, outputs)?);
+                    turn.is_unpublished = true;
                 }
                 ApplierInput::InstallFailed(entry) => self.install_failed(entry, outputs),
             }
         }
-        if applied.is_some() {
-            self.publish_and_reply(now, replies, outputs);
+        self.end_part(now, &mut turn, outputs)?;
+        self.end_turn(now, turn.applied, outputs);
+        Ok(())
+    }
+
+    fn apply_paced(
+        &mut self,
+        now: ClusterTime,
+        entry: CommittedEntry,
+        turn: &mut Turn,
+        outputs: &mut dyn ApplierOutputs,
+    ) -> Result<(), Fatal> {
+        if self.pace.prepays(&self.state, &entry) || self.pace.is_turn_full(&self.state) {
+            self.end_part(now, turn, outputs)?;
+            drop(self.state.take_unused_trees());
+            outputs.flush();
+        }
+
+        turn.applied = Some(entry.index);
+        turn.is_unpublished = true;
+        self.apply(entry, &mut turn.replies)
+    }
+
+    /// Publishes what is applied, responds to all inputs so far, and sweeps if that is overdue.
+    fn end_part(
+        &mut self,
+        now: ClusterTime,
+        turn: &mut Turn,
+        outputs: &mut dyn ApplierOutputs,
+    ) -> Result<(), Fatal> {
+        let part = std::mem::replace(turn, Turn { applied: turn.applied, ..Turn::default() });
+        if part.is_unpublished {
+            self.publish_and_reply(now, part.replies, outputs);
         }
         self.update_leadership(now);
-        self.change_watchers(hub_inputs, outputs);
-        for (request, principal, query) in queries {
+        self.change_watchers(part.hub_inputs, outputs);
+        for (request, principal, query) in part.queries {
             self.check_and_answer(now, request, &principal, query, outputs);
         }
-        if applied.is_some() || new_status {
+        if part.is_unpublished || part.has_new_status {
             self.keep_alives.check_all();
         }
         self.forward_again(now, outputs);
         self.propose_changes(now, outputs);
         self.answer_keep_alives(now, outputs);
-        self.end_turn(now, applied, outputs);
+
+        self.release_history(now);
+        self.catch_up_with_sweep(outputs)
+    }
+
+    /// It never waits for a blocked sweep: this thread ends the holds that block it.
+    fn catch_up_with_sweep(&mut self, outputs: &mut dyn ApplierOutputs) -> Result<(), Fatal> {
+        while self.pace.is_behind(&self.state) && !self.state.is_unloaded() {
+            self.sweep(outputs)?;
+            if self.garbage != Garbage::Removable {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -328,7 +396,7 @@ impl Applier {
 
     /// Publishes changes that no command has made.
     fn publish_again(&mut self, outputs: &mut dyn ApplierOutputs) {
-        let Changes { events, tenants, deleted } = self.state.publish();
+        let Changes { events, tenants, deleted, .. } = self.state.publish();
         self.tenants.publish(&self.state, tenants, deleted, outputs);
         assert!(events.is_empty(), "{} events although nothing was applied", events.len());
     }
@@ -365,15 +433,18 @@ impl Applier {
         if self.state.is_unloaded() {
             return;
         }
-        let Changes { events, tenants, deleted } = self.state.publish();
+        let Changes { events, unlisted, tenants, deleted } = self.state.publish();
+        self.pace.published(&self.state);
+        self.held.extend(unlisted.as_ref().map(|_| KeyspaceId::DEFAULT));
+        self.held.extend(tenants.iter().filter(|it| it.unlisted.is_some()).map(|it| it.id));
+
         let epoch = self.state.tables().recoveries.term();
-        let is_new_epoch =
-            self.reported_tables.as_ref().is_some_and(|old| old.recoveries.term() != epoch);
+        let is_new_epoch = std::mem::replace(&mut self.epoch, epoch) != epoch;
         if is_new_epoch && !mutants::is(Mutant::WatchMissesRecovery) {
             self.reset_watchers(outputs);
         } else {
-            let compacted = self.state.keyspace(KeyspaceId::DEFAULT).and_then(Keyspace::compacted);
-            inform_watchers(&mut self.hub, self.state.revision(), compacted, events, outputs);
+            let default = self.state.keyspace(KeyspaceId::DEFAULT).expect("it always exists");
+            watchers::inform(&mut self.hub, default, events, unlisted, outputs);
         }
         self.tenants.publish(&self.state, tenants, deleted, outputs);
         for reply in replies {
@@ -408,7 +479,11 @@ impl Applier {
             return Ok(());
         }
         let was_swept = self.state.is_swept();
+        let removed_before = self.state.totals().removed_changes;
         let progress = self.state.sweep()?;
+        if progress != SweepProgress::Blocked {
+            self.pace.swept(&self.state, self.state.totals().removed_changes - removed_before);
+        }
         self.garbage = match progress {
             SweepProgress::Done => Garbage::None,
             SweepProgress::More => Garbage::Removable,
@@ -432,30 +507,5 @@ impl Applier {
     /// The newest revision, published or not.
     pub fn revision(&self) -> Revision {
         self.state.revision()
-    }
-}
-
-/// Gives the events of a turn, which has ended at `revision`, to the streams of a hub.
-fn inform_watchers(
-    hub: &mut WatchHub,
-    revision: Revision,
-    compacted: Option<Revision>,
-    events: Vec<Event>,
-    outputs: &mut dyn ApplierOutputs,
-) {
-    let mut full = Vec::new();
-    if let Some(deliveries) = hub.publish(revision, compacted, events) {
-        for &stream in deliveries.streams {
-            let batch = StreamInput::Events(Arc::clone(&deliveries.batch));
-            if !outputs.deliver(stream, batch) {
-                full.push(stream);
-            }
-        }
-    }
-    if mutants::is(Mutant::SlowStreamLosesEvents) {
-        return;
-    }
-    for stream in full {
-        outputs.mark_lagging(stream, hub.mark_lagging(stream));
     }
 }

@@ -12,6 +12,7 @@ pub mod history;
 pub mod identity;
 pub mod known_peers;
 pub mod lessor;
+mod pace;
 pub mod peer;
 pub mod placement;
 pub mod places;

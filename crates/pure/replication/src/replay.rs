@@ -10,26 +10,22 @@
 //! running member does.
 
 use state::State;
-use state::apply::{CommittedEntry, Payload};
+use state::apply::CommittedEntry;
 use state::state::SweepProgress;
 
 use crate::messages::Fatal;
-
-/// Bytes of entries that a replay applies before it removes superseded versions: few compared with the
-/// data, enough to make publishing a state cheap.
-const REPLAY_PUBLISH_BYTES: usize = 4 << 20;
+use crate::pace::Pace;
 
 /// A state that entries are replayed to.
 pub struct ReplayedState {
     state: State,
-    /// Bytes of entries since the last publish.
-    unpublished_bytes: usize,
+    pace: Pace,
 }
 
 impl ReplayedState {
     /// Begins with what the engine holds.
     pub fn new(state: State) -> ReplayedState {
-        ReplayedState { state, unpublished_bytes: 0 }
+        ReplayedState { pace: Pace::new(&state), state }
     }
 
     /// Applies the next entry.
@@ -37,11 +33,12 @@ impl ReplayedState {
     /// # Errors
     /// The engine failed or the entry cannot be read: the member cannot start.
     pub fn apply(&mut self, entry: CommittedEntry) -> Result<(), Fatal> {
-        if let Payload::Batch(batch) = &entry.payload {
-            self.unpublished_bytes += batch.len();
+        if self.pace.prepays(&self.state, &entry) {
+            self.publish_and_sweep()?;
         }
+
         self.state.apply_entry(entry)?;
-        if self.unpublished_bytes >= REPLAY_PUBLISH_BYTES {
+        if self.pace.is_turn_full(&self.state) {
             self.publish_and_sweep()?;
         }
         Ok(())
@@ -57,13 +54,22 @@ impl ReplayedState {
     }
 
     fn publish_and_sweep(&mut self) -> Result<(), Fatal> {
-        self.unpublished_bytes = 0;
-        self.state.publish();
-        if !self.state.is_swept() {
-            while self.state.sweep()? == SweepProgress::More {}
-            // Readers see the smaller state, and its memory is freed.
-            self.state.publish();
+        self.publish();
+        while !self.state.is_swept() {
+            let progress = self.state.sweep()?;
+            // Until then, the published index keeps what the sweep has replaced.
+            self.publish();
+            if progress != SweepProgress::More {
+                break;
+            }
         }
+
+        self.pace = Pace::new(&self.state);
         Ok(())
+    }
+
+    fn publish(&mut self) {
+        self.state.publish();
+        drop(self.state.take_unused_trees());
     }
 }

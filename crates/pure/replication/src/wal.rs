@@ -81,7 +81,7 @@ pub mod terms;
 pub mod writer;
 
 pub use end::{EndSearch, LogEnd};
-pub use read::{LogRange, read_range};
+pub use read::{LogRange, RangeReader, SegmentPart};
 pub use record::{Entry, EntryKind, HardState, LogRecord, SnapshotMark};
 pub use replay::{CheckedLog, IndexedEntry, Recovered, Replay, ReplayError, SegmentSource, replay};
 pub use segment::Segment;

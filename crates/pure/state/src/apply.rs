@@ -10,12 +10,15 @@ use crate::alarms;
 use crate::command::keyspace::InKeyspace;
 use crate::command::{self, Command, Operation};
 use crate::engine::EngineError;
+use crate::keyspace::Keyspace;
 use crate::members::MembershipEntry;
+use crate::mvcc::write::Steps;
 use crate::outcome::{CommandResult, Refusal};
 use crate::repair::{LeaderNote, Repairs};
 use crate::schema::meta;
 use crate::state::{State, StateError};
 use crate::tenant::{Applied, Request};
+use crate::tenants::Tenants;
 use crate::terms::TermId;
 use crate::types::{EntryId, KeyspaceId, LogIndex, RequestId, Revision, Term};
 use crate::unread::UnreadValues;
@@ -94,7 +97,7 @@ impl State {
                 let local_alarms = default.tables.local_alarms();
                 default.set_conf_state(conf_state);
                 match entry.recovery {
-                    Some(recovery) => self.recover(recovery),
+                    Some(recovery) => self.recover(recovery)?,
                     None => default.set_member(default.tables.members.changed_row(&entry)),
                 }
                 self.default.set_repairs(Repairs::clone(&self.default.tables.repairs));
@@ -152,7 +155,8 @@ impl State {
             Operation::InKeyspace(wrapped) => {
                 let InKeyspace { keyspace, operation } = *wrapped;
                 let operation = operation.expect("decoding refuses an empty wrapper");
-                self.tenants.apply(KeyspaceId(keyspace), &self.default, &request, operation)?
+                let (default, tenants, mut steps) = self.parts();
+                tenants.apply(KeyspaceId(keyspace), default, &request, operation, &mut steps)?
             }
             operation => {
                 let result = self.apply_in_default(&request, operation)?;
@@ -188,7 +192,17 @@ impl State {
                 let operation = change.operation.expect("decoding refuses an empty change");
                 self.tenants.manage(&mut self.default, &*self.engine, operation)
             }
-            operation => self.default.apply_operation(self.default.entry.term, operation),
+            operation => {
+                let (default, _, mut steps) = self.parts();
+                default.apply_operation(default.entry.term, operation, &mut steps)
+            }
         }
+    }
+
+    /// Lends out the parts that an operation changes together.
+    pub(crate) fn parts(&mut self) -> (&mut Keyspace, &mut Tenants, Steps<'_>) {
+        let State { engine, default, tenants, bounds, entry_deletions, .. } = self;
+        let steps = Steps { engine: &mut **engine, bounds: *bounds, deletions: entry_deletions };
+        (default, tenants, steps)
     }
 }

@@ -19,7 +19,6 @@
 //!
 //! It does not know passwords and tokens, only their hashes: the server checks them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -30,11 +29,13 @@ use crate::schema::meta;
 use crate::types::KeyRange;
 
 mod apply;
+mod by_name;
 pub mod needs;
 mod ranges;
 mod rights;
 mod tokens;
 
+use by_name::ByName;
 pub use ranges::RangeSet;
 pub use rights::{Access, Rights};
 pub(crate) use tokens::TokenDeadlines;
@@ -49,8 +50,8 @@ pub struct Auth {
     pub is_enabled: bool,
     /// Counts changes of users and roles, from 1.
     pub revision: u64,
-    users: Arc<BTreeMap<String, Arc<User>>>,
-    roles: Arc<BTreeMap<String, Arc<Role>>>,
+    users: ByName<User>,
+    roles: ByName<Role>,
     pub tokens: Tokens,
 }
 
@@ -59,8 +60,8 @@ impl Default for Auth {
         Auth {
             is_enabled: false,
             revision: 1,
-            users: Arc::default(),
-            roles: Arc::default(),
+            users: ByName::default(),
+            roles: ByName::default(),
             tokens: Tokens::default(),
         }
     }
@@ -105,7 +106,8 @@ pub struct UserRow {
 #[derive(Clone, Debug)]
 pub struct Role {
     pub row: RoleRow,
-    permitted: Permitted,
+    /// Computed when a user needs it first, so that a series of grants does not pay for it.
+    permitted: OnceLock<Permitted>,
 }
 
 /// A row of [`Table::Role`](crate::schema::Table::Role).
@@ -117,21 +119,24 @@ pub struct RoleRow {
 }
 
 impl Role {
-    fn new(row: RoleRow) -> Role {
+    fn new(row: RoleRow) -> Arc<Role> {
+        Arc::new(Role { row, permitted: OnceLock::new() })
+    }
+
+    fn permitted(&self) -> &Permitted {
         const READ: i32 = 0;
         const WRITE: i32 = 1;
         const READ_WRITE: i32 = 2;
         let ranges = |kind: i32| {
             // A kind that only newer members know permits nothing here.
             let permits = |given: &&Permission| [kind, READ_WRITE].contains(&given.kind);
-            let permissions = row.permissions.iter().filter(permits);
+            let permissions = self.row.permissions.iter().filter(permits);
             let range = |given: &Permission| {
                 KeyRange::from_request(given.key.clone(), given.range_end.clone())
             };
             permissions.map(range).collect::<RangeSet>()
         };
-        let permitted = Permitted { readable: ranges(READ), writable: ranges(WRITE) };
-        Role { row, permitted }
+        self.permitted.get_or_init(|| Permitted { readable: ranges(READ), writable: ranges(WRITE) })
     }
 }
 
@@ -139,10 +144,10 @@ impl User {
     /// The keys that the permissions of the user's roles cover. The special rights of [`ROOT`] are not included.
     fn ranges(&self, access: Access) -> &RangeSet {
         let permitted = match &self.roles[..] {
-            [role] => &role.permitted,
+            [role] => role.permitted(),
             roles => self.together.get_or_init(|| Permitted {
-                readable: RangeSet::union(roles.iter().map(|role| &role.permitted.readable)),
-                writable: RangeSet::union(roles.iter().map(|role| &role.permitted.writable)),
+                readable: RangeSet::union(roles.iter().map(|role| &role.permitted().readable)),
+                writable: RangeSet::union(roles.iter().map(|role| &role.permitted().writable)),
             }),
         };
         match access {
@@ -159,10 +164,12 @@ impl Auth {
         roles: Vec<(String, RoleRow)>,
         tokens: Vec<(Bytes, Token)>,
     ) -> Auth {
-        let roles = roles.into_iter().map(|(name, row)| (name, Arc::new(Role::new(row))));
-        let mut auth = Auth { roles: Arc::new(roles.collect()), ..Auth::default() };
+        let mut auth = Auth::default();
+        for (name, row) in roles {
+            auth.set_role(&name, row);
+        }
         for (name, row) in users {
-            auth.set_user(name, row);
+            auth.set_user(&name, row);
         }
         for (digest, token) in tokens {
             auth.tokens.insert(digest, token);
@@ -179,45 +186,43 @@ impl Auth {
     }
 
     /// The names of all users, sorted.
-    pub fn user_names(&self) -> impl Iterator<Item = &str> {
-        self.users.keys().map(String::as_str)
+    pub fn user_names(&self) -> impl Iterator<Item = Arc<str>> + use<> {
+        self.users.names()
     }
 
     /// The names of all roles, sorted.
-    pub fn role_names(&self) -> impl Iterator<Item = &str> {
-        self.roles.keys().map(String::as_str)
+    pub fn role_names(&self) -> impl Iterator<Item = Arc<str>> + use<> {
+        self.roles.names()
     }
 
     /// A checksum of the users, the roles and the switch.
     pub(crate) fn digest(&self) -> u32 {
-        let users = self.users.iter().map(|(name, user)| (name, user.row.encode_to_vec()));
-        let roles = self.roles.iter().map(|(name, role)| (name, role.row.encode_to_vec()));
+        let users = self.users.select(|name, it| Some((name.clone(), it.row.encode_to_vec())));
+        let roles = self.roles.select(|name, it| Some((name.clone(), it.row.encode_to_vec())));
         let switch = crc32c::crc32c(&meta::encode_auth(self.is_enabled, self.revision));
-        users.chain(roles).fold(switch, |crc, (name, row)| {
+        users.into_iter().chain(roles).fold(switch, |crc, (name, row)| {
             crc32c::crc32c_append(crc32c::crc32c_append(crc, name.as_bytes()), &row)
         })
     }
 
-    fn set_user(&mut self, name: String, row: UserRow) {
+    fn set_user(&mut self, name: &str, row: UserRow) {
         let is_root = row.roles.iter().any(|role| role == ROOT);
         let roles = row.roles.iter().filter_map(|role| self.roles.get(role).cloned()).collect();
         let user = Arc::new(User { row, is_root, roles, together: OnceLock::new() });
-        Arc::make_mut(&mut self.users).insert(name, user);
+        self.users.insert(name, user);
     }
 
     /// Changes a role, and gives the new one to all users that hold it.
     fn set_role(&mut self, name: &str, row: RoleRow) {
-        let role = Arc::new(Role::new(row));
-        let before = Arc::make_mut(&mut self.roles).insert(name.to_owned(), Arc::clone(&role));
-        let Some(before) = before else { return };
-        for user in Arc::make_mut(&mut self.users).values_mut() {
-            if user.roles.iter().any(|held| Arc::ptr_eq(held, &before)) {
-                let user = Arc::make_mut(user);
-                user.together = OnceLock::new();
-                let held = user.roles.iter_mut();
-                held.filter(|held| Arc::ptr_eq(held, &before))
-                    .for_each(|held| *held = role.clone());
-            }
+        if self.roles.insert(name, Role::new(row)).is_some() {
+            self.holders(name).into_iter().for_each(|(user, row)| self.set_user(&user, row));
         }
+    }
+
+    /// The users that hold a role.
+    fn holders(&self, role: &str) -> Vec<(Arc<str>, UserRow)> {
+        self.users.select(|name, User { row, .. }| {
+            row.roles.iter().any(|held| held == role).then(|| (Arc::clone(name), row.clone()))
+        })
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! The state machine stores all its bytes through it. An engine holds the *history*, one [`Record`] per change
 //! ordered by [`Version`], and a few small *tables* of bytes ([`Table`]). Everything that one log entry
-//! changed, its log index included, is in one [`EngineBatch`]: after a crash an engine may be behind the log,
-//! but not ahead of it, and batches are whole.
+//! changed, its log index included, is in one [`EngineBatch`], or in [`steps`] before that. After a
+//! crash an engine may be behind the log, but not ahead of it, and entries are whole.
 //!
 //! ```text
 //!           commit(batch)                    view()
@@ -29,6 +29,7 @@ use crate::types::{KeyspaceId, LogIndex, Version};
 pub mod by_keyspace;
 pub mod cow_tree;
 pub mod memory;
+pub mod steps;
 
 /// One change of an [`EngineBatch`].
 #[derive(Clone, Debug)]
@@ -67,6 +68,13 @@ pub struct EngineBatch {
     pub writes: Vec<Write>,
 }
 
+impl EngineBatch {
+    /// The writes of one keyspace, which may be `default`.
+    pub fn in_keyspace(id: KeyspaceId, writes: Vec<Write>) -> EngineBatch {
+        EngineBatch { writes: if id.is_default() { writes } else { vec![Write::In(id, writes)] } }
+    }
+}
+
 /// Stores the bytes of one state.
 pub trait Engine: Send {
     /// Makes all of `batch` visible to later views.
@@ -74,6 +82,13 @@ pub trait Engine: Send {
     /// # Errors
     /// The storage failed: the member must stop, and it is unknown what of the batch is stored.
     fn commit(&mut self, batch: EngineBatch) -> Result<(), EngineError>;
+
+    /// The same for a part of the history of an entry. A crash undoes all [`steps`] that no commit
+    /// has followed.
+    ///
+    /// # Errors
+    /// As for [`Engine::commit`].
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError>;
 
     /// The present state, unchanged by later commits. Cheap.
     fn view(&self) -> Arc<dyn EngineView>;

@@ -196,11 +196,11 @@ fn is_refuted(state: &State, operation: &Operation, later: &[EtcdRequest]) -> bo
 
 /// Returns whether it has succeeded. It can still fail in ways that all versions share, such as for a missing lease.
 fn execute(state: &mut State, term: Term, operation: &Operation) -> Result<bool, EngineError> {
-    let default = &mut state.default;
+    let (default, _, mut steps) = state.parts();
     default.entry = EntryId { index: LogIndex(default.entry.index.0 + 1), term };
     let result = match grant_of(operation) {
         Some(grant) => default.apply_unchecked_grant(grant.clone()),
-        None => default.apply_operation(term, operation.clone())?,
+        None => default.apply_operation(term, operation.clone(), &mut steps)?,
     };
     // Nobody gets the reply.
     default.take_unread();

@@ -14,19 +14,20 @@ use bytes::Bytes;
 
 use crate::auth::TokenDeadlines;
 use crate::digest::{DigestInputs, LastChanges};
-use crate::engine::{EngineError, Write};
+use crate::engine::{EngineError, Forgotten, StoredChange, Write};
+use crate::footprint::Footprint;
 use crate::gaps::Gaps;
 use crate::lease::Leases;
-use crate::limits::SWEEP_VERSIONS_PER_SLICE;
+use crate::limits::{SWEEP_VERSIONS_PER_SLICE, counted_changes};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::hash::HashWriter;
 use crate::mvcc::index::KeyIndex;
 use crate::mvcc::keys::Keys;
 use crate::mvcc::record::{Record, RecordKind};
-use crate::outcome::Event;
+use crate::outcome::{Event, UnlistedKeys};
 use crate::schema::{Table, meta};
 use crate::tenant::Usage;
-use crate::types::{ClusterTime, EntryId, KeyRange, Revision};
+use crate::types::{ClusterTime, EntryId, KeyRange, KeyspaceId, Revision, Version};
 use crate::unread::UnreadRanges;
 use crate::view::{Published, Reader, Tables};
 
@@ -37,6 +38,7 @@ pub(crate) use load::{Opening, read_tables};
 const APPENDED_KEPT: usize = 1024;
 
 pub struct Keyspace {
+    pub(crate) id: KeyspaceId,
     pub(crate) index: KeyIndex,
     pub(crate) hashes: HashWriter,
     pub(crate) reader: Reader,
@@ -68,6 +70,8 @@ pub struct Keyspace {
     pub(crate) last_changes: LastChanges,
     /// The events of the turn that is not published yet.
     pub(crate) events: Vec<Event>,
+    /// The deletions of that turn that have no event.
+    pub(crate) unlisted: Option<UnlistedKeys>,
     /// Since the state has last taken them.
     pub(crate) totals: Totals,
 }
@@ -79,14 +83,20 @@ pub struct Totals {
     pub put_bytes: u64,
     /// Versions that sweeps have removed.
     pub removed_versions: u64,
+    /// Written versions and rows. A large one counts as several.
+    pub written_changes: u64,
+    /// The removed versions, counted in the same way.
+    pub removed_changes: u64,
 }
 
 impl Totals {
     /// Moves the numbers of `other` into these.
     pub(crate) fn take(&mut self, other: &mut Totals) {
-        let Totals { put_bytes, removed_versions } = std::mem::take(other);
-        self.put_bytes += put_bytes;
-        self.removed_versions += removed_versions;
+        let other = std::mem::take(other);
+        self.put_bytes += other.put_bytes;
+        self.removed_versions += other.removed_versions;
+        self.written_changes += other.written_changes;
+        self.removed_changes += other.removed_changes;
     }
 }
 
@@ -130,6 +140,11 @@ impl Keyspace {
         self.swept && self.compact_at_publish.is_none() && self.hashes.is_done()
     }
 
+    /// See [`KeyIndex::keep_from`].
+    pub fn keep_from(&self, revision: Option<Revision>) {
+        self.index.keep_from(revision);
+    }
+
     /// What readers get, except the index, and except what only the caller knows.
     pub(crate) fn to_publish(&self) -> Published {
         let (compacted, last_changes) = (self.compacted, self.last_changes);
@@ -141,6 +156,7 @@ impl Keyspace {
             size: Default::default(),
             leases: self.leases.len(),
             tenant_leases: 0,
+            footprint: Footprint::of(self),
             tables: Arc::clone(&self.tables),
             definition: None,
             is_deleting: false,
@@ -187,6 +203,8 @@ impl Keyspace {
             (false, false) => SweepProgress::More,
         };
         self.totals.removed_versions += sweep.dropped.len() as u64;
+        self.totals.removed_changes +=
+            sweep.dropped.iter().map(|it| counted_changes(it.wire_bytes)).sum::<u64>();
         self.swept = sweep.done;
         (progress, sweep.dropped.into_iter().map(Write::Forget).collect())
     }
@@ -215,20 +233,33 @@ impl Keyspace {
         }
     }
 
+    /// Adds a change to the index, the hashes and the usage.
+    pub(crate) fn index_change(&mut self, change: StoredChange<'_>) {
+        let superseded = self.index.add(change.record);
+        self.hashes.add(change, superseded.map(|put| put.version));
+        if let Some(usage) = &mut self.usage {
+            usage.add(Forgotten::of(change.record), superseded);
+        }
+    }
+
     /// Adds a change to the history.
     pub(crate) fn append(&mut self, record: Record) {
+        self.totals.written_changes += counted_changes(record.wire_bytes());
         if record.is_put() && !self.is_resident {
             self.appended.push(record.clone());
         }
         self.writes.push(Write::Append(record));
     }
 
-    pub(crate) fn writer_keys(&self, revision: Revision) -> WriterKeys<'_> {
-        WriterKeys { keyspace: self, revision }
+    pub(crate) fn writer_keys(&self, last: Version) -> WriterKeys<'_> {
+        WriterKeys { keyspace: self, last }
     }
 
     pub(crate) fn set_row(&mut self, table: Table, key: Bytes, value: Bytes) {
         self.last_changes.note_row(table, &key, self.entry.index);
+        if table != Table::Meta {
+            self.totals.written_changes += counted_changes(value.len() as u64);
+        }
         self.writes.push(Write::Put(table, key, value));
     }
 
@@ -258,9 +289,8 @@ impl Keyspace {
 /// The keys as a read in the middle of a transaction sees them.
 pub(crate) struct WriterKeys<'a> {
     keyspace: &'a Keyspace,
-    /// [`Revision::MAX`]: everything written so far. At any other revision, that of the store included, the
-    /// writes of the current transaction are invisible.
-    revision: Revision,
+    /// The last change that it sees; [`Version::MAX`] for everything written so far.
+    last: Version,
 }
 
 impl Keys for WriterKeys<'_> {
@@ -269,14 +299,14 @@ impl Keys for WriterKeys<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Option<Record> {
-        if self.revision == Revision::MAX {
+        if self.last == Version::MAX {
             return self.keyspace.index.newest(key);
         }
-        self.keyspace.index.get_at(key, self.revision)
+        self.keyspace.index.get_at(key, self.last)
     }
 
     fn count(&self, range: &KeyRange) -> u64 {
-        if self.revision == Revision::MAX {
+        if self.last == Version::MAX {
             return self.keyspace.index.count(range);
         }
         let mut count = 0;
@@ -288,7 +318,7 @@ impl Keys for WriterKeys<'_> {
     }
 
     fn scan(&self, range: &KeyRange, visit: &mut dyn FnMut(Record) -> ControlFlow<()>) {
-        self.keyspace.index.scan_at(range, self.revision, visit);
+        self.keyspace.index.scan_at(range, self.last, visit);
     }
 
     fn resolve(&self, record: Record) -> Result<Record, EngineError> {

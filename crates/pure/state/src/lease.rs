@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
+use crate::engine::SectionSize;
 use crate::types::{ClusterTime, LeaseId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub struct Leases {
     by_deadline: BTreeSet<(ClusterTime, LeaseId)>,
     /// The sum of [`checksum`] over all leases.
     digest: u64,
+    /// The keys of all leases, and their lengths.
+    attached: SectionSize,
 }
 
 /// A row of [`crate::schema::Table::Lease`].
@@ -72,6 +75,10 @@ impl Leases {
     /// A checksum of the ids and lifetimes. Deadlines are left out: they change too often to be compared.
     pub(crate) fn digest(&self) -> u64 {
         self.digest
+    }
+
+    pub(crate) fn attached(&self) -> SectionSize {
+        self.attached
     }
 
     pub fn get(&self, id: LeaseId) -> Option<&Lease> {
@@ -145,19 +152,24 @@ impl Leases {
         let lease = self.by_id.remove(&id)?;
         self.by_deadline.remove(&(lease.deadline, id));
         self.digest = self.digest.wrapping_sub(checksum(id, lease.ttl_s));
+        lease.keys.iter().for_each(|key| self.attached.take(key.len() as u64));
         Some(lease)
     }
 
     /// Attaches a key. Does nothing if the lease does not exist: its keys are being deleted.
     pub(crate) fn attach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.by_id.get_mut(&id) {
-            lease.keys.insert(Bytes::copy_from_slice(key));
+        if let Some(lease) = self.by_id.get_mut(&id)
+            && lease.keys.insert(Bytes::copy_from_slice(key))
+        {
+            self.attached.add(key.len() as u64);
         }
     }
 
     pub(crate) fn detach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.by_id.get_mut(&id) {
-            lease.keys.remove(key);
+        if let Some(lease) = self.by_id.get_mut(&id)
+            && lease.keys.remove(key)
+        {
+            self.attached.take(key.len() as u64);
         }
     }
 }

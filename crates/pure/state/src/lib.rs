@@ -19,6 +19,7 @@ pub mod compactor;
 pub mod digest;
 pub mod etcd_replay;
 mod following;
+pub mod footprint;
 pub mod format_level;
 pub mod gaps;
 pub mod keyspace;

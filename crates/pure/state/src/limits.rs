@@ -1,5 +1,29 @@
 //! The limits that several modules share, or that depend on each other.
 
+/// A change counts once more for so many of its bytes, so that a count also bounds the memory.
+const BYTES_PER_CHANGE: u64 = 128;
+
+/// How many changes the applier keeps in its buffers. Tests lower these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// A turn is published after the entry that reaches so many changes.
+    pub turn_changes: u64,
+    /// An entry has events for so many deletions, and writes further ones to the engine in steps of
+    /// this size.
+    pub listed_deletions: u64,
+}
+
+impl Default for Bounds {
+    fn default() -> Bounds {
+        Bounds { turn_changes: 16_384, listed_deletions: 4096 }
+    }
+}
+
+/// How many changes a version or a row of this size counts as.
+pub(crate) fn counted_changes(bytes: u64) -> u64 {
+    1 + bytes / BYTES_PER_CHANGE
+}
+
 /// Superseded versions that one slice of sweeping drops: tens of microseconds between two applies.
 pub const SWEEP_VERSIONS_PER_SLICE: usize = 128;
 

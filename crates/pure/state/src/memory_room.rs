@@ -1,4 +1,4 @@
-//! Decides whether a member has the memory for new data.
+//! Decides whether a member has the memory for new data, and for deletions.
 //!
 //! ```text
 //! 0 ─────────────────────────── limit less the reserve ─────── less half of it ─────── limit
@@ -8,12 +8,30 @@
 //! A compaction leaves holes between the surviving values, so the process does not shrink. But the
 //! allocator reuses them, and the data may grow back to the size that has fitted before.
 //!
+//! A deletion takes memory until it is compacted. It may use all memory but what the applier's
+//! buffers and the compaction need. The price of deleting the leased keys always counts as used.
+//!
 //! It does *not* measure, and never stops the applier: a member applies whatever is committed.
+
+use crate::apply_memory::{ApplyCost, Prices};
+use crate::engine::SectionSize;
 
 /// The memory is full when the data has kept it scarce for so long. A shorter peak raises no alarm.
 const FULL_AFTER_MS: u64 = 1_000;
 /// Scarcity that lasts so long will not pass by itself.
 const STUCK_AFTER_MS: u64 = 10_000;
+
+/// What the buffers of a deletion and its compaction need, mostly for the writes of RocksDB. They
+/// shrink with the limit, so they get at most three quarters of the reserve.
+const COMPACTION_BYTES: u64 = 48 << 20;
+/// A large member leaves at least one of so many parts of its reserve.
+const COMPACTION_PARTS: u64 = 8;
+
+/// Deletions get so much even if no memory is free, and again after their compaction. The process
+/// may not shrink before most keys are deleted.
+const OVERDRAFT_BYTES: u64 = 1 << 20;
+/// The overdraft counts each new version as the deletion of such a key.
+const USUAL_KEY: SectionSize = SectionSize { entries: 1, bytes: 45 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryRoom {
@@ -42,36 +60,99 @@ pub struct MemoryUsage {
     /// Otherwise the data is never the cause.
     pub is_large: bool,
     pub has_garbage: bool,
+    /// The price of deleting all keys that have a lease.
+    pub leased_bytes: u64,
+    /// What members of an older release need for the same history, beyond `used_bytes`.
+    pub older_bytes: u64,
+    pub versions: u64,
+    pub live_keys: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryLimits {
+    pub limit_bytes: u64,
+    pub reserve_bytes: u64,
+    /// So much data fits, even if the member has found the reserve in use from the start.
+    pub capacity_bytes: u64,
+}
+
+/// The memory for what commands make the applier allocate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ApplyRoom {
+    pub free_bytes: u64,
+    /// The part of it that is set aside for the end of leases. It may be more than that.
+    pub leased_bytes: u64,
+    pub overdraft_bytes: u64,
+    pub prices: Prices,
+}
+
+impl ApplyRoom {
+    /// The most that a command with this cost may take.
+    pub fn bytes_for(&self, cost: ApplyCost) -> u64 {
+        let set_aside = self.leased_bytes.saturating_sub(cost.leased_bytes);
+        self.free_bytes.saturating_sub(set_aside).max(self.overdraft_bytes)
+    }
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct MemoryPlanner {
-    limit_bytes: u64,
-    reserve_bytes: u64,
-    /// The data when the reserve was last free.
-    fitted_bytes: u64,
+    limits: MemoryLimits,
+    /// The data when the reserve was last free. `None` until the first sample.
+    fitted_bytes: Option<u64>,
     scarce_since_ms: Option<u64>,
     full_since_ms: Option<u64>,
+    /// The size of the history at which the overdraft is unused.
+    paid_versions: Option<u64>,
+    live_keys: u64,
 }
 
 impl MemoryPlanner {
-    pub fn new(limit_bytes: u64, reserve_bytes: u64) -> MemoryPlanner {
-        MemoryPlanner { limit_bytes, reserve_bytes, ..MemoryPlanner::default() }
+    /// What has fitted into other limits does not count any more.
+    pub fn set_limits(&mut self, limits: MemoryLimits) {
+        if std::mem::replace(&mut self.limits, limits) != limits {
+            self.fitted_bytes = None;
+        }
+    }
+
+    pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
+        let MemoryUsage { used_bytes, leased_bytes, older_bytes, versions, live_keys, .. } = usage;
+        let reserve_bytes = self.limits.reserve_bytes;
+        let kept_bytes =
+            COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3);
+        let free_bytes =
+            self.limits.limit_bytes.saturating_sub(used_bytes + older_bytes + kept_bytes);
+
+        // No compaction takes back the keys that other members have admitted meanwhile.
+        let new_keys = live_keys.saturating_sub(std::mem::replace(&mut self.live_keys, live_keys));
+        let paid_versions = match self.paid_versions {
+            Some(paid) if free_bytes < leased_bytes + OVERDRAFT_BYTES => {
+                versions.min(paid + new_keys)
+            }
+            _ => versions,
+        };
+        self.paid_versions = Some(paid_versions);
+
+        let drawn_bytes = (versions - paid_versions) * prices.of_deleting(USUAL_KEY);
+        let overdraft_bytes = OVERDRAFT_BYTES.saturating_sub(drawn_bytes);
+        ApplyRoom { free_bytes, leased_bytes, overdraft_bytes, prices }
     }
 
     pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryRoom {
-        let MemoryUsage { used_bytes, traffic_bytes, data_bytes, is_large, has_garbage } = usage;
+        let MemoryUsage { used_bytes, traffic_bytes, data_bytes, is_large, has_garbage, .. } =
+            usage;
+        let MemoryLimits { limit_bytes, reserve_bytes, capacity_bytes } = self.limits;
         // A reservation need not be in use, so it does not end an alarm.
         let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
         let lasting_bytes = used_bytes.saturating_sub(if is_full { 0 } else { traffic_bytes });
-        let used_bytes_max = self.limit_bytes - self.reserve_bytes / 2;
-        if lasting_bytes <= self.limit_bytes - self.reserve_bytes {
-            self.fitted_bytes = data_bytes;
+        let used_bytes_max = (limit_bytes - reserve_bytes / 2).saturating_sub(usage.leased_bytes);
+        let fitted_bytes = self.fitted_bytes.get_or_insert(data_bytes.min(capacity_bytes));
+        if lasting_bytes <= limit_bytes - reserve_bytes {
+            *fitted_bytes = data_bytes;
         }
 
-        let is_filled =
-            is_large && (data_bytes > self.fitted_bytes || lasting_bytes > used_bytes_max);
+        let has_grown = data_bytes > *fitted_bytes;
+        let is_filled = is_large && (has_grown || lasting_bytes > used_bytes_max);
         let lasts = |since_ms: &mut Option<u64>, holds: bool| {
             *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
             since_ms.map(|since_ms| now_ms - since_ms)
@@ -93,13 +174,19 @@ mod tests {
     use super::MemoryRoom::{Enough, Full, Scarce, Stuck};
     use super::*;
 
+    fn planner(limit_bytes: u64, reserve_bytes: u64) -> MemoryPlanner {
+        let mut planner = MemoryPlanner::default();
+        planner.set_limits(MemoryLimits { limit_bytes, reserve_bytes, capacity_bytes: 0 });
+        planner
+    }
+
     fn usage(used_bytes: u64, data_bytes: u64) -> MemoryUsage {
         MemoryUsage { used_bytes, data_bytes, is_large: data_bytes > 350, ..MemoryUsage::default() }
     }
 
     #[test]
     fn what_a_compaction_frees_is_writable_although_the_process_does_not_shrink() {
-        let mut planner = MemoryPlanner::new(800, 100);
+        let mut planner = planner(800, 100);
         for (second, (used, data, room)) in (0..).zip([
             (700, 600, Enough),
             (710, 610, Scarce),
@@ -116,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_read_does_not_end_the_alarm() {
-        let mut planner = MemoryPlanner::new(800, 100);
+        let mut planner = planner(800, 100);
         planner.plan(0, usage(710, 600));
         assert_eq!(planner.plan(2000, MemoryUsage { traffic_bytes: 50, ..usage(720, 600) }), Full);
     }
@@ -128,9 +215,54 @@ mod tests {
             MemoryUsage { has_garbage: true, ..usage(710, 600) },
             usage(790, 350),
         ] {
-            let mut planner = MemoryPlanner::new(800, 100);
+            let mut planner = planner(800, 100);
             let rooms = [0, 9_000, 10_000].map(|now_ms| planner.plan(now_ms, usage));
             assert_eq!(rooms, [Scarce, Scarce, Stuck], "{usage:?}");
         }
+    }
+
+    #[test]
+    fn a_member_that_starts_full_takes_data_again_below_its_capacity() {
+        let mut planner = MemoryPlanner::default();
+        planner.set_limits(MemoryLimits {
+            limit_bytes: 800,
+            reserve_bytes: 100,
+            capacity_bytes: 500,
+        });
+
+        let rooms = [(0, 600), (1000, 600), (2000, 500)];
+        let rooms = rooms.map(|(now_ms, data)| planner.plan(now_ms, usage(720, data)));
+        assert_eq!(rooms, [Scarce, Full, Enough]);
+    }
+
+    #[test]
+    fn the_end_of_leases_has_its_memory_before_puts_and_other_deletions() {
+        let mut planner = planner(800 << 20, 80 << 20);
+        let leased =
+            |mib: u64| MemoryUsage { leased_bytes: mib << 20, ..usage(500 << 20, 400 << 20) };
+        let rooms = [(0, 260), (1000, 261), (2000, 261)];
+        assert_eq!(
+            rooms.map(|(now_ms, mib)| planner.plan(now_ms, leased(mib))),
+            [Enough, Scarce, Full]
+        );
+
+        let room = planner.plan_applying(leased(261), Prices::WITH_FILES);
+        let for_deleting = |mib: u64| ApplyCost { leased_bytes: mib << 20, ..ApplyCost::default() };
+        assert_eq!([0, 261].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
+    }
+
+    #[test]
+    fn a_member_without_free_memory_deletes_a_little_after_each_compaction() {
+        let mut planner = planner(800 << 20, 80 << 20);
+        let mut fitting_keys = |versions, live_keys| {
+            let usage = MemoryUsage { versions, live_keys, ..usage(795 << 20, 700 << 20) };
+            planner.plan_applying(usage, Prices::WITH_FILES).bytes_for(ApplyCost::default()) / 64
+        };
+
+        assert_eq!(fitting_keys(1_000_000, 1_000_000), 16_384);
+        assert_eq!(fitting_keys(1_010_000, 990_000), 6384);
+        assert_eq!(fitting_keys(1_016_384, 983_616), 0);
+        assert_eq!(fitting_keys(1_066_384, 1_033_616), 0, "puts through other members");
+        assert_eq!(fitting_keys(1_050_000, 1_033_616), 16_384, "a compaction");
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::catalog::Definition;
 use crate::members::Member;
 use crate::mvcc::record::Record;
-use crate::types::{LeaseId, MemberId, Revision};
+use crate::types::{KeyRange, LeaseId, MemberId, RangeEnd, Revision};
 
 /// The answer to one command: the same on every member.
 pub type CommandResult = Result<Outcome, Refusal>;
@@ -241,6 +241,37 @@ pub enum Refusal {
     /// A [`Deletion`](crate::tenant::Deletion) is under way. The command may be proposed again after it.
     #[error("a deletion is under way")]
     Deleting,
+}
+
+/// The bounds of the keys that a turn has deleted without an [`Event`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnlistedKeys {
+    first: Vec<u8>,
+    last: Vec<u8>,
+}
+
+impl UnlistedKeys {
+    /// Widens the bounds, or creates them.
+    pub fn add(bounds: &mut Option<UnlistedKeys>, key: &[u8]) {
+        let UnlistedKeys { first, last } =
+            bounds.get_or_insert_with(|| UnlistedKeys { first: key.into(), last: key.into() });
+        if key > &last[..] {
+            key.clone_into(last);
+        } else if key < &first[..] {
+            key.clone_into(first);
+        }
+    }
+
+    /// The part of `range` within the bounds, unless that is empty.
+    pub fn within(&self, range: &KeyRange) -> Option<KeyRange> {
+        let start = (&range.start[..]).max(&self.first);
+        if !range.contains(start) || start > &self.last[..] {
+            return None;
+        }
+
+        let end = RangeEnd::Before([&self.last[..], &[0]].concat().into());
+        Some(KeyRange { start: Bytes::copy_from_slice(start), end: end.min(range.end.clone()) })
+    }
 }
 
 /// One change that a command made, for watchers.

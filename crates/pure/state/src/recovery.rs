@@ -157,10 +157,12 @@ impl Recoveries {
 }
 
 impl State {
-    pub(crate) fn recover(&mut self, recovery: Recovery) {
+    pub(crate) fn recover(&mut self, recovery: Recovery) -> Result<(), EngineError> {
         self.default.begin_epoch(&recovery);
-        self.tenants.begin_epoch(&self.default, &recovery);
+        let (default, tenants, mut steps) = self.parts();
+        tenants.begin_epoch(default, &recovery, &mut steps)?;
         self.default.record_recovery(recovery);
+        Ok(())
     }
 }
 

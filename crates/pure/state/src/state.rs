@@ -22,9 +22,10 @@ use crate::engine::{Engine, EngineBatch, EngineError};
 use crate::keyspace::{Keyspace, Opening};
 pub use crate::keyspace::{SweepProgress, Totals, read_format_level};
 use crate::lease::Leases;
+use crate::limits::Bounds;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::index::UnusedTrees;
-use crate::outcome::Event;
+use crate::outcome::{Event, UnlistedKeys};
 use crate::schema::{Table, meta};
 use crate::tenant::{Tenant, TenantChanges};
 use crate::tenants::Tenants;
@@ -37,6 +38,9 @@ pub struct State {
     pub(crate) default: Keyspace,
     pub(crate) tenants: Tenants,
     pub(crate) quota: Quota,
+    pub(crate) bounds: Bounds,
+    /// The deletions of the entry being applied.
+    pub(crate) entry_deletions: u64,
     totals: Totals,
 }
 
@@ -45,6 +49,7 @@ pub struct State {
 pub struct Changes {
     /// The events of `default`, in order.
     pub events: Vec<Event>,
+    pub unlisted: Option<UnlistedKeys>,
     pub tenants: Vec<TenantChanges>,
     /// Deleted tenants. To drop one takes time in proportion to its keys.
     pub deleted: Vec<Tenant>,
@@ -82,7 +87,15 @@ impl State {
         default.revision = default.revision.max(newest);
         default.attach_keys();
         let tenants = Tenants::open(&*view, &default.tables.catalog, &opening)?;
-        let mut state = State { engine, default, tenants, quota, totals: Totals::default() };
+        let mut state = State {
+            engine,
+            default,
+            tenants,
+            quota,
+            bounds: Bounds::default(),
+            entry_deletions: 0,
+            totals: Totals::default(),
+        };
         state.publish();
         Ok(state)
     }
@@ -90,6 +103,14 @@ impl State {
     /// Compares the size of the data with another quota from now on.
     pub fn set_quota(&mut self, quota: Quota) {
         self.quota = quota;
+    }
+
+    pub fn bounds(&self) -> Bounds {
+        self.bounds
+    }
+
+    pub fn set_bounds(&mut self, bounds: Bounds) {
+        self.bounds = bounds;
     }
 
     /// Replaces everything by the state in `engine`. Readers see it with the next view that they open; open views stay as they
@@ -112,7 +133,7 @@ impl State {
         new.tenants.take_readers(std::mem::take(&mut self.tenants), &new.default);
         self.default.reader.follow(&new.default.reader);
         new.default.reader = self.default.reader.clone();
-        *self = State { totals: self.totals, ..new };
+        *self = State { bounds: self.bounds, totals: self.totals, ..new };
         Ok(())
     }
 
@@ -194,7 +215,8 @@ impl State {
     pub fn publish(&mut self) -> Changes {
         self.show();
         let (tenants, deleted) = self.tenants.take_changes();
-        Changes { events: std::mem::take(&mut self.default.events), tenants, deleted }
+        let events = std::mem::take(&mut self.default.events);
+        Changes { events, unlisted: self.default.unlisted.take(), tenants, deleted }
     }
 
     /// Lets readers see everything applied so far.
@@ -259,6 +281,7 @@ impl State {
     /// Commits everything that the entry being applied has changed. Its index is in the same batch as the data, so
     /// that no entry is applied twice after a crash.
     pub(crate) fn commit_entry(&mut self) -> Result<(), EngineError> {
+        self.entry_deletions = 0;
         let default = &mut self.default;
         self.totals.take(&mut default.totals);
         self.tenants.take_writes(&mut default.writes);

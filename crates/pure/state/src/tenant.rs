@@ -17,18 +17,18 @@ use crate::catalog::{Catalog, Definition};
 use crate::command::auth::AuthOperation;
 use crate::command::{Alarm, Operation, Principal};
 use crate::engine::{EngineError, EngineSize, EngineView};
-use crate::gaps::Gaps;
 use crate::keyspace::{Keyspace, Opening};
 use crate::limits::LEASE_OVERHEAD_BYTES;
 use crate::mutants::{self, Mutant};
-use crate::outcome::{AlarmMember, AlarmType, CommandResult, Event, Refusal};
+use crate::mvcc::write::Steps;
+use crate::outcome::{AlarmMember, AlarmType, CommandResult, Event, Refusal, UnlistedKeys};
 use crate::recovery::Recovery;
 use crate::schema::{Table, meta};
 use crate::types::{KeyspaceId, RequestId, Revision};
 use crate::unread::UnreadValues;
 use crate::view::{Published, Tables};
 
-pub use deletion::{DeletedRange, Deletion};
+pub use deletion::Deletion;
 use restore::RestoreProgress;
 pub(crate) use usage::Usage;
 
@@ -45,14 +45,8 @@ pub struct Tenant {
     pub(crate) keyspace: Keyspace,
     pub(crate) definition: Arc<Definition>,
     deletion: Option<Deletion>,
-    /// What the steps of `deletion` have deleted, if its client wants that.
-    deleted_values: Vec<Bytes>,
-    /// Those in `deleted_values`.
-    deleted_gaps: Gaps,
-    /// The start of that deletion's range. Empty if the deletion began before this tenant was loaded.
-    deleted_from: Bytes,
-    /// Those that have ended since the last [`Tenant::take_changes`].
-    deletions: Vec<DeletedRange>,
+    /// The start of that deletion's range. `None` if it began before this tenant was loaded.
+    deleted_from: Option<Bytes>,
     restore: RestoreProgress,
     /// The bytes of the rows of users and roles, as of the last committed entry.
     auth_bytes: u64,
@@ -70,8 +64,7 @@ pub struct TenantChanges {
     pub revision: Revision,
     /// In order. `None` if watchers must read them from the history.
     pub events: Option<Vec<Event>>,
-    /// Deletions in steps, whose events are only in the history.
-    pub deletions: Vec<DeletedRange>,
+    pub unlisted: Option<UnlistedKeys>,
     /// Users or roles have changed.
     pub has_new_permissions: bool,
     pub alarms: Option<AlarmChange>,
@@ -120,10 +113,7 @@ impl Tenant {
             keyspace,
             definition,
             deletion: None,
-            deleted_values: Vec::new(),
-            deleted_gaps: Gaps::default(),
-            deleted_from: Bytes::new(),
-            deletions: Vec::new(),
+            deleted_from: None,
             restore: view
                 .meta(meta::RESTORE, |row| RestoreProgress::decode(row).ok())?
                 .unwrap_or_default(),
@@ -135,6 +125,8 @@ impl Tenant {
         tenant.publish_index();
         if deletion.is_some() {
             tenant.deletion = deletion;
+            // It is not known where its steps have begun.
+            UnlistedKeys::add(&mut tenant.keyspace.unlisted, b"");
             tenant.keyspace.load_history(view, partial..Revision::MAX)?;
             tenant.publish_tables();
         }
@@ -177,14 +169,15 @@ impl Tenant {
         cluster: &Tables,
         request: &Request,
         operation: Operation,
+        steps: &mut Steps<'_>,
     ) -> Result<Option<Applied>, EngineError> {
         let reply = match (self.admit(cluster, request, &operation), operation) {
             (Err(refusal), _) => Some((request.id, Err(refusal))),
             (Ok(()), Operation::DeleteInSteps(delete)) => self.begin_deletion(request.id, delete),
-            (Ok(()), Operation::DeleteStep(begun)) => self.continue_deletion(begun),
+            (Ok(()), Operation::DeleteStep(begun)) => self.continue_deletion(begun, steps)?,
             (Ok(()), operation) => {
                 let term = self.keyspace.entry.term;
-                Some((request.id, self.keyspace.apply_operation(term, operation)?))
+                Some((request.id, self.keyspace.apply_operation(term, operation, steps)?))
             }
         };
         let revision = self.keyspace.revision;
@@ -193,14 +186,19 @@ impl Tenant {
     }
 
     /// See [`Keyspace::begin_epoch`]. A deletion ends first, because its revision must come before.
-    pub(crate) fn begin_epoch(&mut self, recovery: &Recovery) {
+    pub(crate) fn begin_epoch(
+        &mut self,
+        recovery: &Recovery,
+        steps: &mut Steps<'_>,
+    ) -> Result<(), EngineError> {
         while let Some(begun) = self.deletion.as_ref().map(Deletion::begun) {
-            self.continue_deletion(begun.0);
+            self.continue_deletion(begun.0, steps)?;
         }
         // Nobody gets the reply.
-        self.keyspace.gaps = Gaps::default();
+        self.keyspace.take_unread();
         self.keyspace.begin_epoch(recovery);
         self.skips_events = true;
+        Ok(())
     }
 
     /// Raises the alarm if the operation exceeds the quota.
@@ -310,7 +308,11 @@ impl Tenant {
             id: self.id(),
             revision: self.keyspace.revision,
             events: (!std::mem::take(&mut self.skips_events)).then_some(events),
-            deletions: std::mem::take(&mut self.deletions),
+            // The steps of a deletion count in the turn that ends it.
+            unlisted: match self.deletion {
+                Some(_) => self.keyspace.unlisted.clone(),
+                None => self.keyspace.unlisted.take(),
+            },
             has_new_permissions: std::mem::replace(&mut self.reported_auth, auth) != auth,
             alarms: self.take_alarm_change(),
         }

@@ -11,6 +11,7 @@ use crate::engine::{Engine, EngineError, EngineView, Write};
 use crate::keyspace::{Keyspace, Opening, SweepProgress, Totals};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::index::UnusedTrees;
+use crate::mvcc::write::Steps;
 use crate::outcome::Refusal;
 use crate::recovery::Recovery;
 use crate::tenant::{Applied, Request, Tenant, TenantChanges};
@@ -100,9 +101,10 @@ impl Tenants {
         default: &Keyspace,
         request: &Request,
         operation: Operation,
+        steps: &mut Steps<'_>,
     ) -> Result<Option<Applied>, EngineError> {
         match self.begin_change(id, default).filter(|tenant| !tenant.definition.is_restoring) {
-            Some(tenant) => tenant.apply(&default.tables, request, operation),
+            Some(tenant) => tenant.apply(&default.tables, request, operation, steps),
             None => {
                 let result = Err(Refusal::KeyspaceNotFound);
                 Ok(Some(Applied {
@@ -116,13 +118,19 @@ impl Tenants {
     }
 
     /// See [`Keyspace::begin_epoch`]. A tenant that is being restored has had no client.
-    pub(crate) fn begin_epoch(&mut self, default: &Keyspace, recovery: &Recovery) {
+    pub(crate) fn begin_epoch(
+        &mut self,
+        default: &Keyspace,
+        recovery: &Recovery,
+        steps: &mut Steps<'_>,
+    ) -> Result<(), EngineError> {
         let serving = default.tables.catalog.tenants().filter(|tenant| !tenant.is_restoring);
         for id in serving.map(|tenant| tenant.keyspace_id()) {
             if let Some(tenant) = self.begin_change(id, default) {
-                tenant.begin_epoch(recovery);
+                tenant.begin_epoch(recovery, steps)?;
             }
         }
+        Ok(())
     }
 
     /// Returns a tenant for a change by the entry that `default` applies.

@@ -21,8 +21,7 @@ use crate::mvcc::range::{Collected, ReadError, key_only};
 use crate::mvcc::record::Record;
 use crate::mvcc::write::Change;
 use crate::outcome::{RangeOutcome, Refusal, TxnOutcome, TxnResponse};
-use crate::types::{KeyRange, LeaseId, Revision};
-use crate::unread::UnreadRange;
+use crate::types::{KeyRange, LeaseId, Revision, Version};
 use crate::view::Reader;
 
 /// Which list each transaction executes.
@@ -30,13 +29,6 @@ struct Path {
     succeeded: bool,
     /// One per nested transaction of the chosen list, in order.
     nested: Vec<Path>,
-}
-
-/// The reads that a transaction has executed so far.
-#[derive(Default)]
-struct Reads {
-    count: usize,
-    unread: Vec<UnreadRange>,
 }
 
 fn chosen(txn: &Txn, succeeded: bool) -> &[TxnOp] {
@@ -216,13 +208,13 @@ impl Keyspace {
     /// Executes a transaction.
     pub(crate) fn txn(
         &mut self,
-        change: &mut Change,
+        change: &mut Change<'_, '_>,
         txn: &Txn,
     ) -> Result<Result<TxnOutcome, Refusal>, EngineError> {
         let path = if mutants::is(Mutant::TxnComparesPublished) {
             choose(&self.reader.latest(), txn)?
         } else {
-            choose(&self.writer_keys(Revision::MAX), txn)?
+            choose(&self.writer_keys(Version::MAX), txn)?
         };
         if let Err(refusal) = self.check(txn, &path) {
             return Ok(Err(refusal));
@@ -231,10 +223,7 @@ impl Keyspace {
             return Ok(Err(Refusal::KeyNotFound));
         }
 
-        let mut reads = Reads::default();
-        let outcome = self.execute(change, txn, &path, &mut reads)?;
-        self.leave_unread(reads.unread, &change.events);
-        Ok(Ok(outcome))
+        self.execute(change, txn, &path).map(Ok)
     }
 
     fn check(&self, txn: &Txn, path: &Path) -> Result<(), Refusal> {
@@ -271,10 +260,9 @@ impl Keyspace {
 
     fn execute(
         &mut self,
-        change: &mut Change,
+        change: &mut Change<'_, '_>,
         txn: &Txn,
         path: &Path,
-        reads: &mut Reads,
     ) -> Result<TxnOutcome, EngineError> {
         let ops = chosen(txn, path.succeeded);
         let mut nested = path.nested.iter();
@@ -282,7 +270,7 @@ impl Keyspace {
         for op in ops {
             responses.push(match op.operation.as_ref().expect("decoding refuses an empty step") {
                 TxnOperation::Range(range) => {
-                    let Selection { records, totals } = self.range_inside(range, change, reads)?;
+                    let Selection { records, totals } = self.range_inside(range, change)?;
                     let kvs = if range.keys_only {
                         records.iter().map(key_only).collect()
                     } else {
@@ -292,11 +280,11 @@ impl Keyspace {
                 }
                 TxnOperation::Put(put) => TxnResponse::Put(self.put(change, put)?),
                 TxnOperation::DeleteRange(delete) => {
-                    TxnResponse::DeleteRange(self.delete_range(change, delete))
+                    TxnResponse::DeleteRange(self.delete_range(change, delete)?)
                 }
                 TxnOperation::Txn(inner) => {
                     let path = nested.next().expect("one path per nested transaction");
-                    TxnResponse::Txn(self.execute(change, inner, path, reads)?)
+                    TxnResponse::Txn(self.execute(change, inner, path)?)
                 }
             });
         }
@@ -310,17 +298,20 @@ impl Keyspace {
     fn range_inside(
         &self,
         range: &Range,
-        change: &Change,
-        reads: &mut Reads,
+        change: &mut Change<'_, '_>,
     ) -> Result<Selection, EngineError> {
-        let index = reads.count;
-        reads.count += 1;
+        let index = change.reads.next_index();
         if range.revision <= 0 && range.range_end.is_empty() {
-            return Collector::unlimited().select(&self.writer_keys(Revision::MAX), range);
+            return Collector::unlimited().select(&self.writer_keys(Version::MAX), range);
         }
 
-        let changes_count = if range.revision <= 0 { change.events.len() } else { 0 };
-        reads.unread.push(UnreadRange { query: range.clone(), index, changes_count });
+        if range.revision > 0 {
+            let last = Version::last_of(Revision(range.revision));
+            change.reads.defer(index, range.clone(), last, None);
+        } else {
+            let count = self.index.count(&range.keys());
+            change.reads.defer(index, range.clone(), change.last(), Some(count));
+        }
         Ok(Selection::default())
     }
 }

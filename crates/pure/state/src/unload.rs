@@ -81,6 +81,10 @@ impl Engine for NoEngine {
         Err(EngineError::Unloaded)
     }
 
+    fn commit_step(&mut self, _: EngineBatch) -> Result<(), EngineError> {
+        Err(EngineError::Unloaded)
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         Arc::new(*self)
     }

@@ -1,5 +1,5 @@
-//! What only the response to a write needs: values that are on disk, and the ranges of a
-//! transaction. The applier reads neither.
+//! What only the response to a write needs: values that are on disk, the ranges of a transaction,
+//! and the previous values of a deleted range. The applier reads none of them.
 //!
 //! ```text
 //! apply ─▶ an outcome with gaps and empty ranges ─┬─ a client waits ─▶ its member reads them
@@ -8,12 +8,13 @@
 //!
 //! Values that decide what a command changes are not deferred.
 
-mod changed_keys;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::command::Range;
 use crate::engine::{EngineError, EngineView};
@@ -21,11 +22,9 @@ use crate::keyspace::Keyspace;
 use crate::mvcc::collector::Collector;
 use crate::mvcc::index::HistoryHold;
 use crate::mvcc::keys::Keys;
-use crate::mvcc::record::Record;
-use crate::outcome::{Event, Outcome, RangeOutcome, TxnOutcome, TxnResponse};
-use crate::types::Revision;
+use crate::outcome::{DeleteOutcome, Outcome, RangeOutcome, TxnOutcome, TxnResponse};
+use crate::types::{Revision, Version};
 use crate::view::{ReadBudget, Reader};
-use changed_keys::ChangedKeys;
 
 /// What the outcome of one command lacks.
 pub struct UnreadValues {
@@ -34,28 +33,57 @@ pub struct UnreadValues {
     pub ranges: Option<UnreadRanges>,
 }
 
-/// The reads of a transaction that has been applied.
+/// The reads of a command that has been applied.
 pub struct UnreadRanges {
     reader: Reader,
-    /// The revision before the transaction.
-    revision: Revision,
     /// Keeps all revisions that are read.
     pub(crate) hold: HistoryHold,
-    /// What the transaction has written before its last read.
-    changes: Vec<Record>,
     ranges: Vec<UnreadRange>,
 }
 
-pub(crate) struct UnreadRange {
-    pub(crate) query: Range,
-    /// Its position among all reads of the transaction.
-    pub(crate) index: usize,
-    /// It sees so many changes of the transaction.
-    pub(crate) changes_count: usize,
+/// The reads and deletions that an operation has executed so far.
+#[derive(Default)]
+pub(crate) struct Reads {
+    count: usize,
+    unread: Vec<UnreadRange>,
 }
 
-/// Opens the keys at a revision.
-type KeysAt<'a> = dyn Fn(Revision) -> Option<Box<dyn Keys + 'a>> + 'a;
+pub(crate) struct UnreadRange {
+    query: Range,
+    /// Its position among all reads and deletions of the operation.
+    index: usize,
+    /// The last change that it sees.
+    pub(crate) last: Version,
+    /// The keys of its range. The index counts quickly only at the end of a revision.
+    count: Option<u64>,
+}
+
+/// The part of an outcome that a read completes.
+enum Response<'a> {
+    Range(&'a mut RangeOutcome),
+    Deletion(&'a mut DeleteOutcome),
+}
+
+/// Opens the keys that a read sees.
+type KeysAt<'a> = dyn Fn(&UnreadRange) -> Option<Box<dyn Keys + 'a>> + 'a;
+
+impl Reads {
+    /// Counts a read or a deletion, and returns its position.
+    pub(crate) fn next_index(&mut self) -> usize {
+        self.count += 1;
+        self.count - 1
+    }
+
+    pub(crate) fn defer(&mut self, index: usize, query: Range, last: Version, count: Option<u64>) {
+        self.unread.push(UnreadRange { query, index, last, count });
+    }
+
+    /// The same for the previous values of a deletion that has followed the change `last`.
+    pub(crate) fn defer_deleted(&mut self, index: usize, key: &Bytes, end: &Bytes, last: Version) {
+        let query = Range { key: key.clone(), range_end: end.clone(), ..Range::default() };
+        self.defer(index, query, last, None);
+    }
+}
 
 impl UnreadRanges {
     /// Reads into the outcome of the same command, once that is published. Returns a view with the
@@ -72,13 +100,10 @@ impl UnreadRanges {
         let reader = self.reader.within(Arc::clone(&budget));
         let view = reader.held_view(&self.hold).ok_or(EngineError::Unloaded)?;
 
-        // Each range looks at all changes before it.
-        let changes_count = self.ranges.iter().map(|range| range.changes_count).sum();
-        if changes_count > 0 && budget.slots(changes_count) < changes_count {
-            return Err(EngineError::Interrupted);
-        }
-
-        let keys_at = |revision| Some(Box::new(reader.held_at(&self.hold, revision)?) as _);
+        let keys_at = |range: &UnreadRange| {
+            let view = reader.held_at(&self.hold, range.last.main)?;
+            Some(Box::new(view.through(range.last.sub, range.count)) as _)
+        };
         self.read_in(outcome, &keys_at, collector)?;
         budget.check().map(|()| view)
     }
@@ -89,53 +114,56 @@ impl UnreadRanges {
         keys_at: &KeysAt<'_>,
         collector: &mut Collector<'_>,
     ) -> Result<(), EngineError> {
-        let Outcome::Txn(txn) = outcome else { unreachable!("only a transaction has ranges") };
         let mut responses = Vec::new();
-        list_ranges(txn, &mut responses);
+        match outcome {
+            Outcome::Txn(txn) => list_responses(txn, &mut responses),
+            Outcome::DeleteRange(delete) => responses.push(Response::Deletion(delete)),
+            _ => unreachable!("only transactions and deletions have ranges"),
+        }
 
         for range in &self.ranges {
-            let keys = keys_at(range.revision(self.revision)).ok_or(EngineError::Unloaded)?;
-            let changes = &self.changes[..range.changes_count];
-            let keys = ChangedKeys::new(&*keys, changes, &range.query.keys());
-
-            let found = collector.range(&keys, &range.query)?;
-            let response = &mut *responses[range.index];
-            *response = RangeOutcome { revision: response.revision, ..found };
+            let keys = keys_at(range).ok_or(EngineError::Unloaded)?;
+            let found = collector.range(&*keys, &range.query)?;
+            match &mut responses[range.index] {
+                Response::Range(it) => **it = RangeOutcome { revision: it.revision, ..found },
+                Response::Deletion(it) => it.prev_kvs = found.kvs,
+            }
         }
         Ok(())
     }
 }
 
 impl UnreadRange {
-    fn revision(&self, before: Revision) -> Revision {
-        if self.query.revision > 0 { Revision(self.query.revision) } else { before }
+    /// In the middle of a revision it still sees versions that the revision supersedes.
+    fn held_revision(&self) -> Revision {
+        let is_whole = self.last == Version::last_of(self.last.main);
+        if is_whole { self.last.main } else { self.last.main.skipping(-1) }
     }
 }
 
-/// Lists the reads on all levels, in the order of their execution.
-fn list_ranges<'a>(txn: &'a mut TxnOutcome, ranges: &mut Vec<&'a mut RangeOutcome>) {
+/// Lists the reads and deletions on all levels, in the order of their execution.
+fn list_responses<'a>(txn: &'a mut TxnOutcome, responses: &mut Vec<Response<'a>>) {
     for response in &mut txn.responses {
         match response {
-            TxnResponse::Range(range) => ranges.push(range),
-            TxnResponse::Txn(inner) => list_ranges(inner, ranges),
-            TxnResponse::Put(_) | TxnResponse::DeleteRange(_) => {}
+            TxnResponse::Range(range) => responses.push(Response::Range(range)),
+            TxnResponse::DeleteRange(delete) => responses.push(Response::Deletion(delete)),
+            TxnResponse::Txn(inner) => list_responses(inner, responses),
+            TxnResponse::Put(_) => {}
         }
     }
 }
 
 impl Keyspace {
-    /// Ends a transaction that has made `events`, before the revision advances.
-    pub(crate) fn leave_unread(&mut self, ranges: Vec<UnreadRange>, events: &[Event]) {
-        let Some(changes_count) = ranges.iter().map(|it| it.changes_count).max() else { return };
-        let revision = self.revision;
-        let oldest = ranges.iter().map(|range| range.revision(revision)).fold(revision, Ord::min);
+    /// Ends an operation.
+    pub(crate) fn leave_unread(&mut self, reads: Reads) {
+        let Some(oldest) = reads.unread.iter().map(UnreadRange::held_revision).min() else {
+            return;
+        };
 
         self.unread_ranges = Some(UnreadRanges {
             reader: self.reader.clone(),
-            revision,
             hold: self.index.reader().hold_after(oldest).expect("the revisions were checked"),
-            changes: events[..changes_count].iter().map(|event| event.record.clone()).collect(),
-            ranges,
+            ranges: reads.unread,
         });
     }
 

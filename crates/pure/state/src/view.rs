@@ -18,6 +18,7 @@ use crate::auth::Auth;
 use crate::catalog::{Catalog, Definition};
 use crate::digest::DigestInputs;
 use crate::engine::{EngineError, EngineSize, EngineView};
+use crate::footprint::Footprint;
 use crate::format_level::FormatLevel;
 use crate::members::Members;
 use crate::mvcc::hash::HashView;
@@ -72,6 +73,8 @@ pub struct Published {
     pub leases: usize,
     /// The number of leases of all tenants; 0 for a tenant.
     pub tenant_leases: usize,
+    /// Without other keyspaces.
+    pub footprint: Footprint,
     /// Members, alarms, users and cluster version.
     pub tables: Arc<Tables>,
     /// `None` for `default`.
@@ -142,6 +145,8 @@ pub struct ReadView {
     store_revision: Revision,
     keeps_values_resident: bool,
     budget: Option<Arc<ReadBudget>>,
+    /// The keys of the only range that this view is asked for, if the applier has counted them.
+    pub(crate) known_count: Option<u64>,
 }
 
 impl Reader {
@@ -249,6 +254,7 @@ impl Reader {
             store_revision,
             keeps_values_resident: source.keeps_values_resident,
             budget: self.budget.clone(),
+            known_count: None,
         }
     }
 
@@ -305,6 +311,11 @@ impl Reader {
     pub fn compacted(&self) -> Option<Revision> {
         self.source.load().index.compacted()
     }
+
+    /// See [`IndexReader::kept_from`].
+    pub fn kept_from(&self) -> Option<Revision> {
+        self.source.load().index.kept_from()
+    }
 }
 
 impl WeakReader {
@@ -331,6 +342,11 @@ impl WeakReader {
 }
 
 impl ReadView {
+    /// See [`IndexView::through`].
+    pub(crate) fn through(self, sub: u32, known_count: Option<u64>) -> ReadView {
+        ReadView { index: self.index.through(sub), known_count, ..self }
+    }
+
     /// The revision of the view.
     pub fn revision(&self) -> Revision {
         self.index.revision()

@@ -140,6 +140,11 @@ impl<'a> WireEvent<'a> {
         WireEvent { record, previous, kv_bytes, body_bytes: body_bytes + field_bytes(kv_bytes) }
     }
 
+    /// [`WireEvent::wire_bytes`] if only the size of the previous version is known.
+    pub(crate) fn wire_bytes_with(record: &Record, previous_bytes: Option<usize>) -> usize {
+        field_bytes(WireEvent::new(record, None).body_bytes + previous_bytes.map_or(0, field_bytes))
+    }
+
     /// The size of what [`WireEvent::write`] writes, tag and length included.
     pub(crate) fn wire_bytes(&self) -> usize {
         field_bytes(self.body_bytes)

@@ -17,9 +17,14 @@ pub trait History {
     /// The newest revision that readers may see.
     fn revision(&self) -> Revision;
 
-    /// The lowest revision that may be read; `None` before the first compaction. No change is removed
-    /// before this returns a higher revision.
+    /// The lowest revision that may be read; `None` before the first compaction.
     fn compacted(&self) -> Option<Revision>;
+
+    /// The same, or a lower revision that the hub holds. No change is removed before this returns a
+    /// higher revision.
+    fn kept_from(&self) -> Option<Revision> {
+        self.compacted()
+    }
 
     /// Whether the member has freed its data to install a snapshot. A stream waits for the end of that: a step may fail meanwhile.
     fn is_unloaded(&self) -> bool {
@@ -64,7 +69,7 @@ pub trait History {
     /// The data is unloaded.
     fn version_at(&self, key: &[u8], revision: Revision) -> Result<Option<Record>, EngineError>;
 
-    /// Keeps the changes of `revision`, unless it is below [`History::compacted`] afterwards.
+    /// Keeps the changes of `revision`, unless it is below [`History::kept_from`] afterwards.
     ///
     /// # Errors
     /// The data is unloaded.
@@ -98,6 +103,10 @@ impl History for Reader {
 
     fn compacted(&self) -> Option<Revision> {
         Reader::compacted(self)
+    }
+
+    fn kept_from(&self) -> Option<Revision> {
+        Reader::kept_from(self)
     }
 
     fn is_unloaded(&self) -> bool {

@@ -14,6 +14,9 @@
 //! When a queue is full, the server does not wait: it calls [`WatchHub::mark_lagging`], and the stream
 //! reads history. Until it asks to rejoin it costs the hub nothing but its entries.
 //!
+//! A large deletion has no events. The streams that it concerns lag in the same way, while the hub
+//! [holds](crate::holds) the history for them.
+//!
 //! Each entry records when its range was quiet, so that a compaction spares the watchers that have missed nothing.
 //!
 //! # Order within a turn
@@ -29,12 +32,13 @@ use std::sync::Arc;
 
 use crate::batch::EventBatch;
 use crate::history::History;
+use crate::holds::StreamHolds;
 use crate::interest::{Interest, Removed};
 use crate::look_back;
 use crate::quiet::{NeededChanges, QuietSpans, RangeActivity};
 use state::mutants::{self, Mutant};
-use state::outcome::Event;
-use state::types::{KeyRange, Revision};
+use state::outcome::{Event, UnlistedKeys};
+use state::types::{ClusterTime, KeyRange, Revision};
 
 /// Identifies a watch stream; a member never uses one twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +81,8 @@ pub enum HubInput {
         /// Comes back in the answer.
         request_id: HubRequestId,
     },
+    /// The stream has rejoined, and none of its watchers needs the history any more.
+    CaughtUp { stream: StreamId },
     /// The stream has ended.
     Leave { stream: StreamId },
 }
@@ -101,8 +107,8 @@ pub enum StreamInput {
         /// For each watcher, the first revision that may have a change for it.
         revisions: Vec<Revision>,
     },
-    /// The queue was full: changes after `through` are missing, and none will follow until the
-    /// stream has rejoined. Comes after all messages that were queued before.
+    /// The queue was full, or a deletion has no events: changes after `through` are missing, and
+    /// none will follow until the stream has rejoined. Comes after all messages that were queued before.
     Lagged {
         /// The last revision that deliveries cover.
         through: Revision,
@@ -144,6 +150,7 @@ pub struct WatchHub {
     slots: BTreeMap<StreamId, u32>,
     streams: Vec<Subscription>,
     free: Vec<u32>,
+    holds: StreamHolds,
     /// The revision of the store after the last published turn, and after the one before it.
     revision: Revision,
     revision_before: Revision,
@@ -181,11 +188,58 @@ impl WatchHub {
             slots: BTreeMap::new(),
             streams: Vec::new(),
             free: Vec::new(),
+            holds: StreamHolds::default(),
             revision,
             revision_before: revision,
             turn: 0,
             interested: Vec::new(),
         }
+    }
+
+    /// Precedes [`WatchHub::publish`] for a turn up to `revision` whose events lack some deletions.
+    /// Returns the streams that must read it from the history, with the message that follows their
+    /// queue. Until they have, the history must be kept from [`WatchHub::kept_from`] on.
+    pub fn publish_unlisted(
+        &mut self,
+        revision: Revision,
+        keys: &UnlistedKeys,
+        history: &dyn History,
+    ) -> Vec<(StreamId, StreamInput)> {
+        let through = self.revision;
+        let first = through.next();
+        let mut messages = Vec::new();
+        if revision < first || mutants::is(Mutant::UnlistedDeletionsLost) {
+            return messages;
+        }
+
+        let WatchHub { interest, streams, holds, compacted, .. } = self;
+        interest.for_each(|range, activity, slots| {
+            let is_quiet = |it| look_back::is_quiet_in_index(history, &it, first..=revision);
+            if keys.within(range).is_none_or(|common| is_quiet(common) == Some(true)) {
+                return;
+            }
+
+            // All revisions of the turn, before its events: changes are recorded in ascending order.
+            activity.record(first..revision.next(), false, *compacted);
+            for &slot in slots {
+                let subscription = &mut streams[slot as usize];
+                if !std::mem::replace(&mut subscription.lagging, true) {
+                    holds.add(subscription.stream, first);
+                    messages.push((subscription.stream, StreamInput::Lagged { through }));
+                }
+            }
+        });
+        messages
+    }
+
+    /// The oldest revision that a stream must still read because of [`WatchHub::publish_unlisted`].
+    pub fn kept_from(&self) -> Option<Revision> {
+        self.holds.kept_from()
+    }
+
+    /// Stops keeping the history for the streams that delay the sweep too long.
+    pub fn expire_holds(&mut self, now: ClusterTime, is_urgent: bool) {
+        self.holds.expire(now, self.compacted, is_urgent);
     }
 
     /// Takes the events of a turn that readers can see from now on, in order, and returns the streams
@@ -261,28 +315,8 @@ impl WatchHub {
         if revision > self.revision {
             self.observed.record(self.revision.next()..revision.next(), self.compacted);
         }
-        self.skip_to(revision)
-    }
+        self.holds = StreamHolds::default();
 
-    /// The same for a turn whose `events` lack some deletions. The ranges that have lost no key by those stay quiet.
-    pub fn publish_without_deletions(
-        &mut self,
-        revision: Revision,
-        events: &[Event],
-        has_lost_key: impl Fn(&KeyRange) -> bool,
-    ) -> Vec<(StreamId, StreamInput)> {
-        // All revisions of the turn, and before its events: changes must be recorded in ascending order.
-        let (changed, compacted) = (self.revision.next()..revision.next(), self.compacted);
-        self.interest.for_each_value(|range, activity| {
-            if has_lost_key(range) {
-                activity.record(changed.clone(), false, compacted);
-            }
-        });
-        self.find_interested(events);
-        self.skip_to(revision)
-    }
-
-    fn skip_to(&mut self, revision: Revision) -> Vec<(StreamId, StreamInput)> {
         let through = self.revision;
         self.revision_before = revision;
         self.revision = revision;
@@ -343,7 +377,15 @@ impl WatchHub {
                 let revisions = needed.iter().map(|needed| self.find_change(needed)).collect();
                 Some((stream, StreamInput::NextChanges { request_id, revisions }))
             }
+            HubInput::CaughtUp { stream } => {
+                // It may not know yet that it lags again.
+                if self.slots.get(&stream).is_some_and(|it| !self.streams[*it as usize].lagging) {
+                    self.holds.remove(stream);
+                }
+                None
+            }
             HubInput::Leave { stream } => {
+                self.holds.remove(stream);
                 self.leave(stream);
                 None
             }
@@ -403,7 +445,7 @@ impl WatchHub {
 
     fn leave(&mut self, stream: StreamId) {
         let Some(slot) = self.slots.remove(&stream) else { return };
-        // A stream removes its ranges before it leaves, unless its task was aborted.
+        // A stream removes its ranges before it leaves, unless they are many or it was aborted.
         if self.streams[slot as usize].ranges > 0 {
             self.interest.remove_everywhere(slot);
         }
@@ -532,23 +574,6 @@ mod tests {
             hub.find_change(&NeededChanges { range, from, puts: true, deletes: true }).0
         });
         assert_eq!(found, [4, 6, 50, 92]);
-    }
-
-    #[test]
-    fn a_deletion_without_events_leaves_only_the_other_ranges_quiet() {
-        let mut hub = WatchHub::new(Revision(3));
-        for key in ["a", "b", "c"] {
-            watch(&mut hub, ONE, key, "");
-        }
-        let lagging = hub.publish_without_deletions(Revision(6), &deleted(&["b"], 5), |range| {
-            range.contains(b"a")
-        });
-        assert_eq!(lagging.len(), 1);
-        let found = ["a", "b", "c"].map(KeyRange::single).map(|range| {
-            hub.find_change(&NeededChanges { range, from: Revision(4), puts: true, deletes: true })
-                .0
-        });
-        assert_eq!(found, [4, 5, 7]);
     }
 
     #[test]

@@ -83,11 +83,12 @@ impl<T> Interest<T> {
         Some(&mut self.find(range)?.value)
     }
 
-    pub(crate) fn for_each_value(&mut self, mut visit: impl FnMut(&KeyRange, &mut T)) {
-        for (key, subscribers) in &mut self.keys {
-            visit(&KeyRange::single(key.clone()), &mut subscribers.value);
+    /// Visits each key and range with its value and its subscribers.
+    pub(crate) fn for_each(&mut self, mut visit: impl FnMut(&KeyRange, &mut T, &[u32])) {
+        for (key, it) in &mut self.keys {
+            visit(&KeyRange::single(key.clone()), &mut it.value, it.set.as_slice());
         }
-        self.ranges.for_each(&mut |range, subscribers| visit(range, &mut subscribers.value));
+        self.ranges.for_each(&mut |range, it| visit(range, &mut it.value, it.set.as_slice()));
     }
 
     fn find(&mut self, range: &KeyRange) -> Option<&mut Subscribers<T>> {
@@ -130,12 +131,15 @@ impl<T> Interest<T> {
 
     /// Removes a subscriber from every key and range. Visits all of them.
     pub(crate) fn remove_everywhere(&mut self, subscriber: u32) {
-        let mut left = Vec::new();
-        for (key, subscribers) in &self.keys {
-            if subscribers.set.contains(subscriber) {
-                left.push(KeyRange::single(key.clone()));
+        self.keys.retain(|_, subscribers| match &mut subscribers.set {
+            SubscriberSet::One(only) => *only != subscriber,
+            SubscriberSet::Many(all) => {
+                all.retain(|other| *other != subscriber);
+                !all.is_empty()
             }
-        }
+        });
+
+        let mut left = Vec::new();
         self.ranges.for_each(&mut |range, subscribers| {
             if subscribers.set.contains(subscriber) {
                 left.push(range.clone());

@@ -14,7 +14,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use state::engine::EngineError;
-use state::mvcc::record::{Record, RecordKind};
+use state::mvcc::record::Record;
 use state::types::{Revision, Version};
 
 use crate::batch::EventBatch;
@@ -31,7 +31,28 @@ pub struct LargeResponse {
     /// The events that the present message still lacks.
     unsent_count: usize,
     /// The previous version of each unsent event. Empty if the watcher gets none.
-    previous: VecDeque<Option<Record>>,
+    previous: VecDeque<Previous>,
+}
+
+/// Where the history has the previous version of an event. A record would also copy the key.
+#[derive(Clone, Copy, Default)]
+struct Previous {
+    main: Revision,
+    sub: u32,
+    /// 0 if there is none.
+    wire_bytes: u32,
+}
+
+impl Previous {
+    fn of(record: Record) -> Previous {
+        let Version { main, sub } = record.version();
+        let wire_bytes = u32::try_from(record.wire_bytes()).expect("it came in a request");
+        Previous { main, sub, wire_bytes }
+    }
+
+    fn version(&self) -> Option<Version> {
+        (self.wire_bytes > 0).then_some(Version { main: self.main, sub: self.sub })
+    }
 }
 
 /// The unsent events.
@@ -120,7 +141,7 @@ impl LargeResponse {
             events_count: all.count,
             event_bytes_max,
             message_bytes_max: head_bytes + self.messages.iter().fold(0, |a, it| it.bytes.max(a)),
-            held_bytes: previous_count * size_of::<Option<Record>>(),
+            held_bytes: previous_count * size_of::<Previous>(),
         })
     }
 
@@ -129,7 +150,8 @@ impl LargeResponse {
         if self.events.view.before.is_some() {
             self.previous.reserve_exact(self.messages.iter().map(|it| it.count).sum());
             self.events.scan(false, &mut |record| {
-                self.previous.push_back(self.events.previous(record));
+                self.previous
+                    .push_back(self.events.previous(record).map(Previous::of).unwrap_or_default());
                 ControlFlow::Continue(())
             })?;
             self.events.view.before = None;
@@ -149,8 +171,9 @@ impl LargeResponse {
         let mut records = Vec::new();
         let mut bytes = 0;
         self.events.scan(true, &mut |record| {
-            let previous = self.previous.get(records.len()).and_then(Option::as_ref);
-            let with_it = bytes + WireEvent::new(record, previous).wire_bytes();
+            let previous = self.previous.get(records.len()).filter(|it| it.version().is_some());
+            let previous_bytes = previous.map(|it| it.wire_bytes as usize);
+            let with_it = bytes + WireEvent::wire_bytes_with(record, previous_bytes);
             if with_it <= bytes_max || records.is_empty() {
                 records.push(record.clone());
                 bytes = with_it;
@@ -184,16 +207,12 @@ impl LargeResponse {
 
     /// The previous versions of the next events, with their values.
     fn read_previous(&mut self, count: usize) -> Result<Vec<Option<Record>>, EngineError> {
-        let mut previous: Vec<_> =
-            (0..count).map(|_| self.previous.pop_front().flatten()).collect();
-        let unread = previous.iter_mut().flatten().filter(|it| it.kind() == RecordKind::Stored);
-        let unread: Vec<&mut Record> = unread.collect();
+        let previous: Vec<_> = (0..count).map(|_| self.previous.pop_front()?.version()).collect();
+        let versions: Vec<Version> = previous.iter().flatten().copied().collect();
+        let mut records = self.events.view.engine.records(&versions)?.into_iter();
 
-        let versions: Vec<Version> = unread.iter().map(|record| record.version()).collect();
-        for (record, read) in unread.into_iter().zip(self.events.view.engine.records(&versions)?) {
-            *record = read.ok_or(EngineError::Missing { version: record.version() })?;
-        }
-        Ok(previous)
+        let mut read = |version| records.next().flatten().ok_or(EngineError::Missing { version });
+        previous.into_iter().map(|version| version.map(&mut read).transpose()).collect()
     }
 
     fn head_bytes(&self, is_fragment: bool) -> usize {

@@ -45,6 +45,7 @@
 mod batch;
 mod encode;
 mod history;
+mod holds;
 mod hub;
 mod interest;
 mod large_response;

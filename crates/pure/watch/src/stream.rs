@@ -66,6 +66,10 @@ use state::engine::EngineError;
 use state::mutants::{self, Mutant};
 use state::types::{Revision, Term};
 
+/// A stream with more watchers leaves without naming their ranges, whose list would take much
+/// memory at once. The hub then visits all its ranges.
+const UNWATCHED_AT_CLOSE_MAX: usize = 1024;
+
 /// The settings of a stream.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamConfig {
@@ -112,6 +116,8 @@ pub struct WatchStream {
     /// Something was received since the last step: a step comes before the next message, so that
     /// watchers that are behind catch up.
     needs_step: bool,
+    /// It has lagged since its last [`HubInput::CaughtUp`].
+    has_lagged: bool,
     /// In the order of their requests.
     awaiting: VecDeque<AwaitedWatcher>,
     pub(crate) progress: Progress,
@@ -157,6 +163,7 @@ impl WatchStream {
             scans_through: Revision(0),
             compaction_check: None,
             needs_step: false,
+            has_lagged: false,
             awaiting: VecDeque::new(),
             progress: Progress::new(now_ms, config.progress_period_ms),
             last_request_id: HubRequestId(0),
@@ -376,6 +383,7 @@ impl WatchStream {
     fn lag(&mut self, through: Revision) {
         self.position = self.position.max(through);
         self.state = StreamState::Lagging { rejoin: None };
+        self.has_lagged = true;
         self.progress.forget();
         // Its answer may have been dropped.
         self.compaction_check = None;
@@ -440,7 +448,18 @@ impl WatchStream {
             self.work(history, out)?;
         }
         self.rejoin_if_caught_up();
+        self.report_if_caught_up();
         Ok(())
+    }
+
+    fn report_if_caught_up(&mut self) {
+        if self.has_lagged
+            && matches!(self.state, StreamState::Joined { .. })
+            && self.watchers.farthest_behind().is_none_or(|behind| behind.next > self.position)
+        {
+            self.has_lagged = false;
+            self.to_hub.push(HubInput::CaughtUp { stream: self.config.stream });
+        }
     }
 
     /// A stream that lags and has read history up to its position asks for deliveries again. The few
@@ -466,7 +485,8 @@ impl WatchStream {
     /// Ends the stream. Returns the last messages for the hub, in order.
     pub fn close(&mut self) -> Vec<HubInput> {
         let stream = self.config.stream;
-        for id in self.watch_ids() {
+        let is_small = self.watchers.len() <= UNWATCHED_AT_CLOSE_MAX;
+        for id in if is_small { self.watch_ids() } else { Vec::new() } {
             if let Some((_, Some(range))) = self.watchers.remove(id) {
                 self.to_hub.push(HubInput::Unwatch { stream, range });
             }

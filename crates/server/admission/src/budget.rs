@@ -10,7 +10,7 @@
 //! can leaves something, and no account needs to know how many others there are.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -34,6 +34,8 @@ struct Account {
     parent: Option<Budget>,
     /// Its share of what the others leave free in the parent.
     eighths: u64,
+    /// Only in a root: an account of the tree has refused an amount since the last look.
+    has_refused: AtomicBool,
 }
 
 /// An amount that counts in an account and its ancestors until it is dropped.
@@ -46,23 +48,28 @@ pub struct Reservation {
 impl Budget {
     /// The root of a tree.
     pub fn new(max: u64) -> Budget {
-        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent: None, eighths: 8 }))
+        Budget::below(None, 8, max)
     }
 
     /// A child that may take half of what is free.
     pub fn child(&self) -> Budget {
-        self.child_with(4, u64::MAX)
+        Budget::below(Some(self.clone()), 4, u64::MAX)
     }
 
     /// A child that may take seven eighths of what is free, up to `max`. One address or connection
     /// may carry all the traffic of a cluster.
     pub fn large_child(&self, max: u64) -> Budget {
-        self.child_with(7, max)
+        Budget::below(Some(self.clone()), 7, max)
     }
 
-    fn child_with(&self, eighths: u64, max: u64) -> Budget {
-        let parent = Some(self.clone());
-        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent, eighths }))
+    fn below(parent: Option<Budget>, eighths: u64, max: u64) -> Budget {
+        let has_refused = false.into();
+        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent, eighths, has_refused }))
+    }
+
+    /// Whether an account of this tree has refused an amount since the last call.
+    pub(crate) fn take_refused(&self) -> bool {
+        self.root().0.has_refused.swap(false, Ordering::Relaxed)
     }
 
     /// Reservations above the new size stay valid.
@@ -129,7 +136,7 @@ impl Budget {
         self.0.parent.as_ref().map_or(self, Budget::root)
     }
 
-    pub(crate) fn max(&self) -> u64 {
+    pub fn max(&self) -> u64 {
         self.0.max.load(Ordering::Relaxed)
     }
 
@@ -149,6 +156,7 @@ impl Reservation {
         self.force(amount);
         let fits = self.budget.has_room(0);
         if !fits {
+            self.budget.root().0.has_refused.store(true, Ordering::Relaxed);
             self.release(amount);
         }
         fits

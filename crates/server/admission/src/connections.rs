@@ -293,7 +293,7 @@ mod tests {
     }
 
     fn free_memory_for(slots: &EndpointSlots, connections: u64) {
-        let unused_bytes = slots.admission.shares.reserve + connections * CONNECTION_BYTES;
+        let unused_bytes = slots.admission.shares().reserve + connections * CONNECTION_BYTES;
         slots.admission.set_memory(unused_bytes, MemoryRoom::Enough);
     }
 

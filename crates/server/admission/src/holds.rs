@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 use state::engine::{EngineError, EngineView};
 use state::{KeyspaceId, Revision};
 
-pub(crate) use policy::CLIENT_IDLE_MAX;
 use policy::Candidate;
 pub use policy::{Resource, Shortage};
 use view::HeldView;

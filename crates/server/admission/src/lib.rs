@@ -8,6 +8,8 @@
 //! | the table of [`Holds`] | the old data that slow readers and backups keep | the read or the backup fails |
 //! | the table of [`StalledClients`] | how long unread responses fill a budget | the connection is closed |
 //!
+//! An [`ApplyBudget`] grants what deletions take until their compaction.
+//!
 //! Work that would block a connection thread runs in a [`Pool`]. [`memory`] and [`open_files`] know what the process may use.
 //! The callers reject and pause; this crate tells them when.
 
@@ -16,6 +18,7 @@ pub mod holds;
 pub mod memory;
 pub mod open_files;
 
+mod applying;
 mod bucket;
 mod budget;
 mod clients;
@@ -27,6 +30,9 @@ mod stalled;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Instant;
 
+use tokio::sync::watch;
+
+pub use applying::{ApplyBudget, ApplyReservation, NoApplyRoom};
 pub use budget::{Budget, QueueBudget, Reservation, hold};
 pub use clients::tenant::TenantAccount;
 pub use clients::{Client, Clients};
@@ -44,27 +50,23 @@ const FREE_MEMORY_PARTS: u64 = 3;
 /// They shrink no further than to their shares divided by this. Then they fit into the reserve.
 const SHARE_DIVISOR_MAX: u64 = 4;
 
-/// So much is always granted to commands, so that a full member can delete its keys in parts.
-const APPLYING_BYTES_MIN: u64 = 1 << 20;
-
 /// The budgets and clients of a member. [`Shares`] describes each budget.
 #[derive(Debug)]
 pub struct Admission {
-    pub shares: Shares,
+    shares: watch::Sender<Shares>,
     pub requests: Budget,
     pub liveness: Budget,
     pub streams: Budget,
     pub lists: Budget,
     pub commands: QueueBudget,
-    /// What small commands make the applier allocate. It may take nearly all free memory.
-    pub applying: Budget,
+    pub applying: ApplyBudget,
     pub peers: Budget,
     pub clients: Clients,
     pub busy: Busy,
     pub holds: Holds,
     pub stalled: StalledClients<ConnectionSlot>,
-    /// The limit less the memory of the process.
-    unused_bytes: AtomicU64,
+    /// The limit less the memory of the process and the reserve.
+    free_bytes: AtomicU64,
     room: AtomicU8,
 }
 
@@ -79,26 +81,49 @@ impl Admission {
             liveness,
             streams,
             lists,
-            applying: Budget::new(u64::MAX),
+            applying: ApplyBudget::default(),
             peers: Budget::new(shares.peers),
             busy: Busy::default(),
             holds: Holds::default(),
             stalled: StalledClients::new(),
-            unused_bytes: AtomicU64::new(u64::MAX),
+            free_bytes: AtomicU64::new(u64::MAX - shares.reserve),
             room: AtomicU8::new(MemoryRoom::Enough as u8),
-            shares,
+            shares: watch::Sender::new(shares),
         }
+    }
+
+    /// The shares of the present limit.
+    pub fn shares(&self) -> Shares {
+        *self.shares.borrow()
+    }
+
+    /// Tells of each new limit.
+    pub fn share_changes(&self) -> watch::Receiver<Shares> {
+        self.shares.subscribe()
+    }
+
+    /// Takes the shares of a new limit. [`Admission::set_memory`] resizes the other budgets.
+    pub fn set_shares(&self, shares: Shares) {
+        self.liveness.set_max(shares.liveness);
+        self.shares.send_replace(shares);
     }
 
     /// Takes a sample of the memory, and resizes the budgets to what is left.
     pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
-        self.unused_bytes.store(unused_bytes, Ordering::Relaxed);
+        let Shares {
+            requests,
+            requests_max,
+            streams,
+            lists,
+            unread_max,
+            commands,
+            peers,
+            reserve,
+            ..
+        } = self.shares();
+        self.free_bytes.store(unused_bytes.saturating_sub(reserve), Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
-        self.applying
-            .set_max(unused_bytes.saturating_sub(self.shares.reserve / 8).max(APPLYING_BYTES_MIN));
 
-        let Shares { requests, requests_max, streams, lists, unread_max, reserve, .. } =
-            self.shares;
         for (budget, share, max) in [
             (&self.requests, requests, requests_max),
             (&self.streams, streams, unread_max),
@@ -112,15 +137,17 @@ impl Admission {
             let kept = (budget.taken() / 7 * 8).min(budget.max());
             budget.set_max(size.max(kept).max(share / SHARE_DIVISOR_MAX));
         }
+
+        // The queues for a catch-up are sized by these two, and would not fit into the reserve.
+        let free = unused_bytes.saturating_sub(reserve / 2) / FREE_MEMORY_PARTS;
+        for (budget, share) in [(&self.commands.all, commands), (&self.peers, peers)] {
+            budget.set_max(free.clamp(share / SHARE_DIVISOR_MAX, share));
+        }
     }
 
     /// Closes the connections of clients that have stopped reading, if others need their memory.
     pub fn close_stalled(&self, now: Instant) {
-        if !stalled::is_short(&self.streams) && !stalled::is_short(&self.lists) {
-            return;
-        }
-
-        let stalled = self.stalled.take(now);
+        let stalled = self.stalled.take(now, &self.streams, &self.lists);
         if !stalled.is_empty() {
             let count = stalled.len();
             tracing::warn!(count, "closing connections whose clients do not read, to free memory");
@@ -133,14 +160,9 @@ impl Admission {
         MemoryRoom::ALL[usize::from(self.room.load(Ordering::Relaxed))]
     }
 
-    /// The limit less the memory of the process, as of the last sample.
-    pub fn unused_bytes(&self) -> u64 {
-        self.unused_bytes.load(Ordering::Relaxed)
-    }
-
-    /// The same without the reserve.
+    /// The limit less the memory of the process and the reserve, as of the last sample.
     pub fn free_memory_bytes(&self) -> u64 {
-        self.unused_bytes().saturating_sub(self.shares.reserve)
+        self.free_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory that requests and messages have reserved.

@@ -10,7 +10,13 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::Budget;
-use crate::holds::CLIENT_IDLE_MAX;
+
+/// A client that has taken no byte for so long has stalled. On a slow link, its socket still has
+/// room for a write every few seconds.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// Below one of so many parts of a budget, even the largest response fits.
+const CROWDED_PARTS: u64 = 4;
 
 /// The least time between two visits of all connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -65,54 +71,60 @@ impl<T> StalledClients<T> {
         entries.push(Entry { connection: Arc::downgrade(connection), accounts, idle_since: None });
     }
 
-    /// Removes the connections that hold a part of a short budget, and have long taken nothing.
-    pub(crate) fn take(&self, now: Instant) -> Vec<Arc<T>> {
+    /// Removes the connections that have long taken nothing, if they hold a part of a budget that
+    /// has refused a request since the last check. A request that waits asks again and again.
+    pub(crate) fn take(&self, now: Instant, streams: &Budget, lists: &Budget) -> Vec<Arc<T>> {
         let Table { entries, checked } = &mut *self.0.lock();
         if checked.is_some_and(|checked| now < checked + CHECK_INTERVAL) {
             return Vec::new();
         }
         *checked = Some(now);
 
+        let are_wanted = [streams, lists].map(Budget::take_refused);
+        let is_crowded = |root: &Budget| root.taken() > root.max() / CROWDED_PARTS;
+        if !is_crowded(streams) && !is_crowded(lists) {
+            return Vec::new();
+        }
+
         let is_stalled = |entry: &mut Entry<T>| {
             let UnreadAccounts { streams, lists, has_progressed } = &*entry.accounts;
-            let is_in_the_way =
-                [streams, lists].iter().any(|it| it.taken() > 0 && is_short(it.root()));
-            if has_progressed.swap(false, Ordering::Relaxed) || !is_in_the_way {
+            let holds = [streams, lists].map(|account| account.taken() > 0);
+            if has_progressed.swap(false, Ordering::Relaxed) || holds == [false; 2] {
                 entry.idle_since = None;
                 return false;
             }
-            now >= *entry.idle_since.get_or_insert(now) + CLIENT_IDLE_MAX
+
+            let is_in_the_way = holds.into_iter().zip(are_wanted).any(|both| both == (true, true));
+            now >= *entry.idle_since.get_or_insert(now) + IDLE_MAX && is_in_the_way
         };
         entries.extract_if(.., is_stalled).filter_map(|entry| entry.connection.upgrade()).collect()
     }
 }
 
-/// Whether the largest response would not fit.
-pub(crate) fn is_short(root: &Budget) -> bool {
-    root.taken() > root.max() / 2
-}
-
 #[test]
-fn only_a_client_that_holds_a_short_budget_and_does_not_read_is_stalled() {
+fn only_a_client_that_does_not_read_is_stalled_and_only_if_its_memory_is_wanted() {
     let clients = StalledClients::new();
+    let streams = Budget::new(100);
     let lists = Budget::new(100);
     let connect = |name, bytes| {
-        let accounts = UnreadAccounts::new(Budget::new(100).child(), lists.child());
+        let accounts = UnreadAccounts::new(streams.child(), lists.child());
         let connection = Arc::new(name);
         clients.add(&connection, Arc::clone(&accounts));
         (accounts.lists.take(bytes).expect("it fits"), accounts, connection)
     };
-    let _others = [connect("idle", 0), connect("frozen", 20)];
+    let _others = [connect("idle", 0), connect("frozen", 40)];
     let slow = connect("slow", 20);
 
     let begun = Instant::now();
-    let stalled_at = |second| {
-        slow.1.note_progress();
-        clients.take(begun + Duration::from_secs(second))
+    let stalled_at = |second, wanted: Option<&Budget>| {
+        assert!(wanted.is_none_or(|budget| budget.take(101).is_none()));
+        if second % 25 == 0 {
+            slow.1.note_progress();
+        }
+        clients.take(begun + Duration::from_secs(second), &streams, &lists)
     };
-    assert!((0..20).all(|second| stalled_at(second).is_empty()), "there is enough room");
-
-    lists.set_max(60);
-    assert!((20..25).all(|second| stalled_at(second).is_empty()));
-    assert_eq!(stalled_at(25), [Arc::new("frozen")]);
+    assert!((0..30).all(|second| stalled_at(second, Some(&lists)).is_empty()));
+    assert!((30..90).all(|second| stalled_at(second, None).is_empty()));
+    assert!(stalled_at(90, Some(&streams)).is_empty());
+    assert_eq!(stalled_at(91, Some(&lists)), [Arc::new("frozen")]);
 }

@@ -26,7 +26,9 @@ macro_rules! errors {
         /// A row of the table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum EtcdError {
-            $($name),*
+            $($name,)*
+            /// [`EtcdError::TooLargeForMemory`] for a deletion. Its status also has this number.
+            DeletionTooLarge { fitting_keys: u32 },
         }
 
         impl EtcdError {
@@ -36,7 +38,8 @@ macro_rules! errors {
             /// The code and the text that go out.
             pub fn row(self) -> (Code, &'static str) {
                 match self {
-                    $(EtcdError::$name => (Code::$code, $text)),*
+                    $(EtcdError::$name => (Code::$code, $text),)*
+                    EtcdError::DeletionTooLarge { .. } => EtcdError::TooLargeForMemory.row(),
                 }
             }
         }
@@ -175,7 +178,12 @@ impl From<admission::Stopped> for EtcdError {
 impl From<EtcdError> for Status {
     fn from(error: EtcdError) -> Status {
         let (code, text) = error.row();
-        Status::new(code, text)
+        match error {
+            EtcdError::DeletionTooLarge { fitting_keys } => {
+                Status::new(code, format!("{text}: {fitting_keys} keys would fit"))
+            }
+            _ => Status::new(code, text),
+        }
     }
 }
 
@@ -275,6 +283,12 @@ pub(crate) fn no_memory() -> EtcdError {
 pub(crate) fn too_large_for_memory() -> EtcdError {
     METRICS.refused("memory");
     EtcdError::TooLargeForMemory
+}
+
+/// The same for a deletion, of which a part may fit.
+pub(crate) fn deletion_too_large(fitting_keys: u64) -> EtcdError {
+    METRICS.refused("memory");
+    EtcdError::DeletionTooLarge { fitting_keys: fitting_keys.try_into().unwrap_or(u32::MAX) }
 }
 
 #[cfg(test)]

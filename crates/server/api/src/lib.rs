@@ -86,7 +86,7 @@ use access::identity::TokenRenewals;
 use access::jwt::JwtTokens;
 use access::passwords::Passwords;
 use access::permissions::{OverQuota, RequiresPermission as _};
-use access::store::{AuthorizedStore, WriteReply};
+use access::store::{ApplyMemory, AuthorizedStore, WriteReply};
 use accounting::{Accounts, LeaseOwners};
 use audit::log::{AuditError, AuditLog};
 use calls::keyspace::open_watches::OpenWatches;
@@ -235,7 +235,7 @@ impl SharedResources {
         let password_threads = admission.clients.password_threads();
         let mut readers = config.threads.readers;
         if config.threads.has_default_readers {
-            readers = admission.shares.threads(readers);
+            readers = admission.shares().threads(readers);
         }
 
         Ok(SharedResources {
@@ -384,13 +384,13 @@ impl KeyspaceApi {
         if self.check_command(&operation).is_err() {
             Box::pin(self.confirm_refusal(caller, &operation)).await?;
         }
-        let _memory = match state::apply_memory::may_be_large(operation.request()) {
-            true => Some(self.reserve_for_applier(&operation).await?),
+        let memory = match self.needs_apply_memory(operation.request()) {
+            true => self.reserve_for_applier(&operation).await?,
             false => None,
         };
         let WriteReply { reply, unread } = match self.shared.audit {
-            None => self.store.propose(operation, caller).await?,
-            Some(_) => Box::pin(self.propose_audited(caller, operation)).await?,
+            None => self.store.propose(operation, caller, memory).await?,
+            Some(_) => Box::pin(self.propose_audited(caller, operation, memory)).await?,
         };
         match unread {
             None => Ok(PartialReply { reply, unread: Unread::of_write(None) }),
@@ -402,10 +402,11 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         operation: Authorized<Operation>,
+        memory: ApplyMemory,
     ) -> Result<WriteReply> {
         let (action, principal) = (operation.request().action(), operation.principal().clone());
         let mut record = self.begin_audit(caller, Some(principal), action);
-        let written = self.store.propose(operation, caller).await;
+        let written = self.store.propose(operation, caller, memory).await;
         let reply = written.as_ref().map(|written| &written.reply);
         if let Ok(Reply { outcome: Outcome::Txn(txn), .. }) = reply {
             record.set_succeeded(txn.succeeded);

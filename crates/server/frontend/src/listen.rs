@@ -148,7 +148,7 @@ impl ListenSettings {
                 grace: config.timeouts.connection_age_grace,
             },
             admission: Arc::clone(admission),
-            connections: admission.shares.connection_counts(config),
+            connections: admission.shares().connection_counts(config),
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
             holds_grpc_clients: false,
             stream_window_bytes: protocol::STREAM_WINDOW_BYTES,

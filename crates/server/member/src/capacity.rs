@@ -17,14 +17,21 @@ use conventions::size;
 use state::LogIndex;
 use state::engine::memory::MemoryEngine;
 use state::engine::{self, EngineBatch, EngineError, EngineSize, EngineView};
+use state::footprint::Footprint;
 use storage::volume::Volume;
 
 /// What the memory engine needs for a version besides its bytes: its record, its places in two trees, and its checksums.
 const RESIDENT_VERSION_BYTES: u64 = 160;
 
-/// What the index of the RocksDB engine needs for a version.
+/// What a version needs with RocksDB, without its key, as long as no index has counted it.
 #[cfg(feature = "rocksdb")]
-const INDEXED_VERSION_BYTES: u64 = 80;
+const INDEXED_VERSION_BYTES: u64 = 40;
+
+/// The part of it that the index does not count: its checksum, and its share of inner nodes.
+const UNCOUNTED_VERSION_BYTES: u64 = 16;
+
+/// What a lease needs for one of its keys, besides a copy of that.
+const LEASED_KEY_BYTES: u64 = 50;
 
 /// The memory of a member without data: its threads, and the newest entries of its log.
 const PROCESS_BYTES: u64 = 32 << 20;
@@ -69,6 +76,16 @@ impl DataSize {
             #[cfg(feature = "rocksdb")]
             Engine::RocksDb => self.versions.saturating_mul(INDEXED_VERSION_BYTES),
         }
+    }
+
+    /// The same for data that is loaded.
+    pub(crate) fn loaded_bytes(self, engine: Engine, footprint: Footprint) -> u64 {
+        let Footprint { index_bytes, leased_keys, .. } = footprint;
+        let history_bytes = match engine == Engine::Memory {
+            true => self.memory_bytes(engine),
+            false => index_bytes + self.versions * UNCOUNTED_VERSION_BYTES,
+        };
+        history_bytes + leased_keys.entries * LEASED_KEY_BYTES + leased_keys.bytes
     }
 }
 
@@ -126,12 +143,21 @@ pub struct Capacity {
 
 impl Capacity {
     pub fn new(config: &Config) -> Capacity {
-        let Shares { limit, reserve, .. } = Shares::new(&config.limits);
+        Capacity::within(config, Shares::new(&config.limits))
+    }
+
+    /// The capacity of a running member, whose limit may have changed.
+    pub(crate) fn within(config: &Config, shares: Shares) -> Capacity {
+        let Shares { limit, reserve, .. } = shares;
         let limit = limit.unwrap_or(u64::MAX);
         let cache_bytes = match config.engine {
             Engine::Memory => 0,
             #[cfg(feature = "rocksdb")]
-            Engine::RocksDb => config.rocksdb.cache_bytes,
+            Engine::RocksDb => {
+                let mut settings = config.rocksdb;
+                settings.fit_into(limit);
+                settings.cache_bytes
+            }
         };
         let overhead_bytes = PROCESS_BYTES.min(limit / 8).saturating_add(cache_bytes);
         Capacity {
@@ -279,8 +305,6 @@ impl MemoryNeed {
         let fits = |limit_bytes| {
             let mut config = config.clone();
             (config.engine, config.limits.memory.limit) = (engine, NonZeroU64::new(limit_bytes));
-            #[cfg(feature = "rocksdb")]
-            config.rocksdb.fit_into(limit_bytes);
             let capacity = Capacity::new(&config);
             bytes <= capacity.bytes
                 && bytes.saturating_add(data.bytes.min(LOADING_BYTES)) <= capacity.scarce_bytes
@@ -308,6 +332,10 @@ impl engine::Engine for BoundedEngine {
         let bytes = self.engine.size().total_bytes;
         self.checked = self.capacity.check_growing(bytes, || self.engine.view());
         self.checked.map_err(|_| EngineError::Interrupted)
+    }
+
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.commit(batch)
     }
 
     fn view(&self) -> Arc<dyn EngineView> {

@@ -40,7 +40,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Instant;
 
-use admission::Reservation;
+use admission::{Admission, Reservation};
 use replication::consensus::Consensus;
 use replication::messages::{
     ApplierInput, ConsensusInput, ConsensusOutput, LogWrite, PeerLane, Query,
@@ -105,6 +105,7 @@ pub(crate) struct Core {
     inbox: CoreReceiver,
     inputs: Arc<InputSignal>,
     status: Arc<SharedStatus>,
+    admission: Arc<Admission>,
     reads: PendingReads,
     entry_times: EntryTimes,
     applier: ApplierRunner,
@@ -166,6 +167,7 @@ impl Core {
             inbox,
             inputs: handle.core().signal(),
             status: Arc::clone(&handle.status),
+            admission: Arc::clone(handle.admission()),
             reads: PendingReads::default(),
             entry_times: EntryTimes::default(),
             applier: ApplierRunner::start(applier, handle.core().clone())?,
@@ -280,6 +282,7 @@ impl Core {
         // A little early, so that an idle member checks when a heartbeat wakes it anyway.
         if now >= self.checked + DEADLINE_CHECK_INTERVAL * 3 / 4 {
             (self.checked, self.is_check_due) = (now, true);
+            self.consensus.fit_queues(self.admission.commands.all.max());
             release_freed_memory();
             METRICS.data.set_memory("log", self.consensus.log_memory_bytes());
             METRICS.peers.invalid_messages.inc_by(self.consensus.take_invalid_messages());

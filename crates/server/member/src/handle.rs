@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use admission::Admission;
+use admission::{Admission, ApplyReservation};
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use config::Config;
@@ -87,6 +87,8 @@ pub struct Proposer {
     pub span: Option<SpanId>,
     /// How long it waits for the outcome.
     pub timeout: Duration,
+    /// What the applier will allocate for the command. It stays reserved if the client leaves.
+    pub memory: Option<Arc<ApplyReservation>>,
 }
 
 /// The settings at this moment. Take them again for each request: some change while the member runs.
@@ -201,7 +203,8 @@ impl MemberHandle {
     /// See [`RequestError`].
     pub async fn propose(&self, operation: Operation) -> Result<AppliedCommand, RequestError> {
         let (principal, timeout) = (Principal::Member, self.config().raft.request_timeout());
-        let proposer = Proposer { principal, client_info: Bytes::new(), span: None, timeout };
+        let proposer =
+            Proposer { principal, client_info: Bytes::new(), span: None, timeout, memory: None };
         self.propose_for(proposer, operation).await
     }
 
@@ -216,10 +219,11 @@ impl MemberHandle {
         proposer: Proposer,
         operation: Operation,
     ) -> impl Future<Output = Result<AppliedCommand, RequestError>> {
-        let Proposer { principal, client_info, span, timeout } = proposer;
+        let Proposer { principal, client_info, span, timeout, memory } = proposer;
         let (request, operation) = (self.next_request_id(), operation.in_keyspace(self.keyspace));
         let command = Command { client_info, ..Command::of(principal, request, operation) };
-        let (reply, receiver) = ReplySender::new(timeout);
+        let (mut reply, receiver) = ReplySender::new(timeout);
+        reply.memory = memory;
         let begun = reply.submitted();
         let command = command.encode_to_vec();
         let memory = self.admission.commands.take(command.len() as u64);

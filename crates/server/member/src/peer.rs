@@ -28,7 +28,7 @@
 //! | `remaining_etcd` | stops the members of etcd after a takeover |
 //! | `round_trips` | measures the distance to a member |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -127,7 +127,10 @@ struct Shared {
     /// The memory of messages that have arrived in part.
     pending_bytes: admission::Budget,
     /// The memory for the messages to one member.
-    queue_bytes_max: u64,
+    /// Each outgoing queue may be as large as this budget.
+    queue_budget: admission::Budget,
+    /// The members whose last connection has said that they pack their history.
+    packing: Mutex<BTreeSet<MemberId>>,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -184,7 +187,8 @@ impl Peers {
             receiving: Receiving::new(snapshots),
             snapshot_room: snapshots::room::Room::new(config, data_dir),
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
-            queue_bytes_max: admission.shares.peers,
+            queue_budget: admission.peers.clone(),
+            packing: Mutex::default(),
             snapshot_rate: config.log.snapshot_rate,
             reader: reader.clone(),
             catch_up: Arc::default(),
@@ -235,6 +239,15 @@ impl Peers {
         }
         let mut links = self.0.links.lock();
         links.entry(from).or_insert_with(|| Link::start(self, from, urls)).set_listed(urls);
+    }
+
+    /// Whether a member may run 0.3.0 or an earlier release, which needs more memory for a deletion.
+    /// A member counts as one until it has connected, unless it has never started.
+    pub(crate) fn has_older_members(&self) -> bool {
+        let members = self.0.members.lock();
+        let packing = self.0.packing.lock();
+        let started = members.iter().filter(|it| !it.name.is_empty()).map(|it| it.member_id());
+        started.filter(|id| *id != self.0.member).any(|id| !packing.contains(&id))
     }
 
     /// The URLs of the members that have called this one.

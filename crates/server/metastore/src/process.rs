@@ -1,6 +1,5 @@
 //! The process around a member: its log, its limits, its signals, its restart and its exit.
 
-mod allocator;
 mod restart;
 mod signals;
 
@@ -51,7 +50,6 @@ fn run_with_signals(loaded: &Loaded) -> Result<End> {
     systemd::connect();
     frontend::listen::raise_files_limit();
     memory::disable_huge_pages();
-    allocator::start(&loaded.config.limits).context("start a thread")?;
     if loaded.config.locks_memory {
         memory::lock().context("--memory-mlock")?;
     }

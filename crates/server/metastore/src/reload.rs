@@ -38,11 +38,16 @@ impl Reloader {
         mut requests: mpsc::Receiver<SettingsRequest>,
         draining: CancellationToken,
     ) {
+        let mut shares = self.cluster.admission().share_changes();
         loop {
             let request = tokio::select! {
                 () = draining.cancelled() => return,
                 () = hangups.notified() => None,
                 Some(request) = requests.recv() => Some(request),
+                Ok(()) = shares.changed() => {
+                    self.resize_connections(&self.cluster.config());
+                    continue;
+                }
             };
             // In each case, the client may have gone.
             match request {
@@ -74,6 +79,11 @@ impl Reloader {
         }
     }
 
+    fn resize_connections(&self, config: &Config) {
+        let listen = ListenSettings::new(config, self.cluster.admission());
+        self.connections.resize(&listen.connections, listen.source_connections_max);
+    }
+
     fn adopt(&mut self, new: &Loaded) -> Changes {
         for notice in &new.notices {
             notice.log();
@@ -83,8 +93,7 @@ impl Reloader {
         config.adopt(&new.config);
         // Also if the file is the same: a request may have changed them since.
         telemetry::set_levels(&config.logging.levels);
-        let listen = ListenSettings::new(&config, self.cluster.admission());
-        self.connections.resize(&listen.connections, listen.source_connections_max);
+        self.resize_connections(&config);
         self.compaction.send_if_modified(|current| {
             std::mem::replace(current, config.auto_compaction) != config.auto_compaction
         });

@@ -17,6 +17,7 @@ mod takeover;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use admission::memory::Monitor;
 use anyhow::{Context as _, Result, anyhow};
 use api::ClusterApi;
 use api::access::jwt::JwtTokens;
@@ -77,6 +78,7 @@ pub(crate) struct Control {
     /// Called with the bound addresses when the member serves.
     pub(crate) on_ready: Box<dyn Fn(&Listeners)>,
     pub(crate) restarts: Restarts,
+    pub(crate) memory: Monitor,
 }
 
 impl Control {
@@ -260,6 +262,7 @@ impl Server {
             log_lines::listening(&urls);
 
             become_ready(config, member).await?;
+            follow_memory(&member.handle, &control.memory);
             cluster.set_ready();
             log_lines::serving(&urls, &member.handle);
 
@@ -440,7 +443,6 @@ fn spawn_tasks(
     let files = (handle.clone(), Arc::clone(&member.data_dir));
     spawn("comparison", stop, files.clone(), |(handle, files)| corruption::run(handle, files));
     spawn("read-back", stop, files, |(handle, files)| read_back::run(handle, files));
-    spawn("data-memory", stop, handle.clone(), data_memory::run);
     spawn("tenants", stop, Arc::clone(cluster), ClusterApi::forget_deleted_tenants);
     spawn("repair-audit", stop, Arc::clone(cluster), ClusterApi::audit_repairs);
     spawn("region", stop, handle.clone(), region::publish);
@@ -459,9 +461,12 @@ fn spawn_tasks(
             encryption_key::watch(source, data_dir)
         });
     }
-    // The requests that drain need it as well.
-    let handle = handle.clone();
-    supervised::spawn("memory", move || data_memory::report_use(handle.clone()));
+}
+
+/// It ignores a stop, because the requests that drain need it as well.
+fn follow_memory(handle: &MemberHandle, monitor: &Monitor) {
+    let memory = data_memory::DataMemory::new(handle.clone(), monitor.clone());
+    supervised::spawn("memory", move || memory.clone().run());
 }
 
 /// Runs `task` until `stop`. After a panic it starts again, with another clone of `input`.

@@ -59,6 +59,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use replication::messages::{LogWrite, SegmentId};
+use replication::wal::SegmentPart;
 
 use crate::encryption::DataKeys;
 use crate::files::FileError;
@@ -215,6 +216,14 @@ impl LogDir {
     /// The segment cannot be read.
     pub fn read_again(&self, segment: SegmentId) -> Result<Vec<u8>, LogError> {
         self.open(segment, |name| self.files.read_again(name))
+    }
+
+    /// Reads a part of a segment that begins with a record, after the header of that segment.
+    ///
+    /// # Errors
+    /// The segment cannot be read.
+    pub fn read_part(&self, part: SegmentPart) -> Result<Vec<u8>, LogError> {
+        self.open(part.segment, |name| self.files.read_part(name, part))
     }
 
     /// Reads a segment and decrypts it.

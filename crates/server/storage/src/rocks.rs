@@ -10,9 +10,9 @@
 //!
 //! RocksDB's write-ahead log is off, because the raft log takes its place. The changes of a commit
 //! are in memory until a flush writes them to files, for all column families atomically. So after a
-//! crash the engine is behind the log, never ahead of it and never torn, and the member applies the
-//! log from the entry after the row `applied`. The log can be cut only after a flush; see
-//! [`Flusher`].
+//! crash the engine is behind the log, never ahead of it, and the member applies the log from the
+//! entry after the row `applied`. Opening undoes the [steps](state::engine::steps) of that entry. The
+//! log can be cut only after a flush; see [`Flusher`].
 //!
 //! ```
 //! use state::engine::{EngineBatch, Engine, Write};
@@ -45,6 +45,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
+use state::engine::steps::StepMark;
 use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView, Forgotten, Write};
 use state::mvcc::history_key::HistoryKey;
 use state::mvcc::record::{Record, RecordKind};
@@ -52,6 +53,7 @@ use state::schema::{Table, meta};
 use state::{KeyspaceId, LogIndex};
 
 mod activity;
+mod block_cache;
 mod cleaning;
 mod contents;
 mod deletion_pace;
@@ -82,10 +84,11 @@ pub(crate) use transfer::claim;
 use crate::encryption::DataKeys;
 use crate::read_back::Damage;
 use crate::volume::Reserve;
+use block_cache::BlockCache;
 use cleaning::Cleaning;
 use contents::{Content, Contents};
 use folder::EngineFolder;
-use layout::{CHANGES, COUNTS, FORMAT, HISTORY, Scope, TABLES};
+use layout::{CHANGES, COUNTS, FORMAT, HISTORY, STEPS, Scope, TABLES};
 use open::RowSizes;
 use rows::{Rows, TableRow};
 use values::Values;
@@ -99,6 +102,8 @@ pub struct RocksEngine {
     rows: RowSizes,
     /// Whether the stored format is that with keyspaces.
     has_keyspaces: bool,
+    /// Empty unless an entry is incomplete.
+    mark: StepMark,
     caches_writes: bool,
     options: WriteOptions,
     /// A view of the present state, created on demand.
@@ -120,6 +125,9 @@ struct Shared {
     folder: EngineFolder,
     rows: Rows,
     values: Values,
+    cache: Option<BlockCache>,
+    /// What the caches are sized by.
+    sizes: Mutex<RocksOptions>,
     write_buffer_bytes: u64,
     /// The first failed checksum.
     damage: OnceLock<Damage>,
@@ -170,7 +178,10 @@ impl RocksEngine {
         let rows = Rows::new(keys, options.compression);
         let opened = open::open(path, options, owner, &rows)?;
         transfer::remove_links(path)?;
-        Ok(RocksEngine::new(opened, EngineFolder::writable(path), options, rows))
+
+        let mut engine = RocksEngine::new(opened, EngineFolder::writable(path), options, rows);
+        engine.undo_steps().map_err(|source| OpenError::Row { path: path.into(), source })?;
+        Ok(engine)
     }
 
     /// Opens the engine for reading only. Returns `None` if it has no data.
@@ -188,7 +199,19 @@ impl RocksEngine {
     ) -> Result<Option<RocksEngine>, OpenError> {
         let rows = Rows::new(keys, options.compression);
         let opened = open::read(path, options, owner, &rows)?.filter(|it| it.applied.0 > 0);
-        Ok(opened.map(|it| RocksEngine::new(it, EngineFolder::read_only(path), options, rows)))
+        Ok(opened.map(|mut opened| {
+            opened.contents.rewind(&opened.mark);
+            RocksEngine::new(opened, EngineFolder::read_only(path), options, rows)
+        }))
+    }
+
+    fn undo_steps(&mut self) -> Result<(), EngineError> {
+        let mark = self.mark.clone();
+        if !mark.is_empty() {
+            mark.undo(self)?;
+            self.contents.rewind(&mark);
+        }
+        Ok(())
     }
 
     /// Reads every row, which checks every block that has one.
@@ -216,6 +239,8 @@ impl RocksEngine {
                 folder,
                 rows,
                 values: Values::new(options.value_cache_bytes()),
+                cache: opened.cache,
+                sizes: Mutex::new(options.clone()),
                 write_buffer_bytes: options.write_buffer_bytes,
                 damage: OnceLock::new(),
                 reserve: OnceLock::new(),
@@ -233,6 +258,7 @@ impl RocksEngine {
             contents: opened.contents,
             rows: opened.rows,
             has_keyspaces: opened.has_keyspaces,
+            mark: opened.mark,
             caches_writes: true,
             options: open::without_log(),
             view: OnceLock::new(),
@@ -250,6 +276,29 @@ impl RocksEngine {
     /// A handle that makes commits durable, for any thread.
     pub fn flusher(&self) -> Flusher {
         Flusher::new(Arc::clone(&self.shared))
+    }
+
+    /// `changes_mark` is whether the batch begins, widens or ends the mark.
+    fn write_batch(&mut self, batch: EngineBatch, changes_mark: bool) -> Result<(), EngineError> {
+        let writes = WriteBatch::with_capacity_bytes(batch_bytes(&batch.writes));
+        let mut commit = Commit { writes, applied: None, cached: Vec::new() };
+        let had_keyspaces = self.has_keyspaces;
+        self.write(&mut commit, Scope::default(), batch.writes)?;
+
+        let Commit { mut writes, applied, cached } = commit;
+        if changes_mark || had_keyspaces != self.has_keyspaces {
+            self.write_format(&mut writes);
+        }
+        full_disk::write(&self.shared, writes, &self.options)?;
+
+        self.view = OnceLock::new();
+        if let Some(applied) = applied {
+            self.shared.applied.store(applied.0, Ordering::Release);
+        }
+        for (keyspace, record) in cached {
+            self.shared.values.insert(keyspace, record);
+        }
+        Ok(())
     }
 
     /// Adds the writes of one keyspace to a commit.
@@ -281,7 +330,7 @@ impl RocksEngine {
                         let row = meta::decode_applied(&value);
                         commit.applied = Some(row.ok_or(EngineError::Row { table })?.index);
                     } else if table == Table::Keyspace {
-                        self.raise_format(&mut commit.writes);
+                        self.has_keyspaces = true;
                     }
                     let row = TableRow { key: key[..].into(), value: value[..].into() };
                     self.put(&mut commit.writes, scope, &mut content, table, &row);
@@ -290,7 +339,7 @@ impl RocksEngine {
                     self.delete(&mut commit.writes, scope, &mut content, table, &key)
                 }
                 Write::In(id, writes) => {
-                    self.raise_format(&mut commit.writes);
+                    self.has_keyspaces = true;
                     self.write(commit, Scope(id), writes)?;
                 }
             }
@@ -305,9 +354,15 @@ impl RocksEngine {
         Ok(())
     }
 
-    fn raise_format(&mut self, batch: &mut WriteBatch) {
-        if !std::mem::replace(&mut self.has_keyspaces, true) {
-            batch.put(FORMAT, open::KEYSPACES_FORMAT.to_be_bytes());
+    /// The format is the oldest one that describes the files, so that older releases can read them.
+    fn write_format(&self, batch: &mut WriteBatch) {
+        let format = if self.has_keyspaces { open::KEYSPACES_FORMAT } else { open::FORMAT_VERSION };
+        if self.mark.is_empty() {
+            batch.put(FORMAT, format.to_be_bytes());
+            batch.delete(STEPS);
+        } else {
+            batch.put(FORMAT, open::STEPS_FORMAT.to_be_bytes());
+            batch.put(STEPS, [&format.to_be_bytes(), &self.mark.encode()[..]].concat());
         }
     }
 
@@ -384,19 +439,13 @@ impl RocksEngine {
 
 impl Engine for RocksEngine {
     fn commit(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
-        let writes = WriteBatch::with_capacity_bytes(batch_bytes(&batch.writes));
-        let mut commit = Commit { writes, applied: None, cached: Vec::new() };
-        self.write(&mut commit, Scope::default(), batch.writes)?;
-        let Commit { writes, applied, cached } = commit;
-        full_disk::write(&self.shared, writes, &self.options)?;
-        self.view = OnceLock::new();
-        if let Some(applied) = applied {
-            self.shared.applied.store(applied.0, Ordering::Release);
-        }
-        for (keyspace, record) in cached {
-            self.shared.values.insert(keyspace, record);
-        }
-        Ok(())
+        let ends_steps = !std::mem::take(&mut self.mark).is_empty();
+        self.write_batch(batch, ends_steps)
+    }
+
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        let is_wider = self.mark.add(&batch, |id| self.contents.get(id).history());
+        self.write_batch(batch, is_wider)
     }
 
     fn view(&self) -> Arc<dyn EngineView> {

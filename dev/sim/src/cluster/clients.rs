@@ -147,6 +147,12 @@ impl Cluster {
                     prev_kv: false,
                 })
             }
+            Action::Delete { key } if self.settings.deletes_ranges && self.rng.bool() => {
+                // The same in one entry.
+                let prev_kv = self.rng.bool();
+                let range_end = vec![0].into();
+                Operation::DeleteRange(DeleteRange { key: key.clone(), range_end, prev_kv })
+            }
             write => operation(write),
         }
     }

@@ -167,6 +167,10 @@ impl Engine for SharedEngine {
         self.with(|engine| engine.commit(batch))
     }
 
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.with(|engine| engine.commit_step(batch))
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         self.with(|engine| engine.view())
     }
@@ -292,7 +296,8 @@ impl Member {
         tracing::debug!(member = self.id.0, saved = ?self.saved.entry, older = ?self.older.as_ref().map(|older| older.entry), ?missing, "start");
         let engine = SharedEngine(Arc::new(Mutex::new(self.saved.engine.clone())));
         let state = State::open(Box::new(engine.clone()), Quota(None));
-        let state = state.map_err(|error| self.refused(&error))?;
+        let mut state = state.map_err(|error| self.refused(&error))?;
+        state.set_bounds(settings::bounds(&config));
         if has_partial_deletion(&state) {
             rare.add(Rare::LoadedWhileDeleting);
         }

@@ -7,7 +7,7 @@ use replication::messages::{
 };
 use replication::peer::{PeerMessage, ToConsensus};
 use replication::request_ids::is_own;
-use replication::wal::{LogRange, SegmentSource as _, read_range};
+use replication::wal::{LogRange, RangeReader, SegmentPart, SegmentSource as _};
 use state::mvcc::hash::hash_kv;
 use state::{MemberId, Revision, Term};
 
@@ -414,7 +414,9 @@ impl Cluster {
     pub(super) fn fetch(&mut self, run: Run, range: &LogRange) -> Result<(), Violation> {
         let disk = &self.members[&run.member].disk;
         let fails = !self.is_healed && self.rng.u8(..20) == 0;
-        let entries = if fails { None } else { read_range(range, |id| disk.read(id)).ok() };
+        let read = |part: SegmentPart| disk.read(part.segment).map(|whole| part.of(&whole));
+        // Smaller than many records.
+        let entries = if fails { None } else { RangeReader::new(150).read(range, read).ok() };
         let entries = entries.unwrap_or_default();
         self.consensus(run.member, ConsensusInput::Fetched { low: range.low, entries })
     }

@@ -8,6 +8,7 @@ use fastrand::Rng;
 use replication::consensus::Config;
 use replication::consensus::queues::QueueLimits;
 use replication::limits::ELECTION_TICKS;
+use state::limits::Bounds;
 use state::testing::forgetful::Values;
 use state::{ClusterId, MemberId};
 
@@ -71,6 +72,8 @@ pub struct Settings {
     pub quota_bytes: u64,
     /// Whether clients of tenants delete ranges in steps.
     pub deletes_in_steps: bool,
+    /// Whether clients of all keyspaces delete ranges in one entry.
+    pub deletes_ranges: bool,
     /// Entries after which a member saves its state.
     pub checkpoint_entries: u64,
     /// Bytes of a snapshot that arrive at once.
@@ -162,6 +165,8 @@ impl Settings {
             has_quiet_watchers: is_varied,
             repeated_bytes_max: if is_varied { 100 } else { u64::MAX },
             deletes_in_steps: rng.u8(..3) > 0,
+            // From a copy, so that the seeds of scripts keep their other choices.
+            deletes_ranges: rng.clone().u8(..3) == 0,
             checkpoint_entries: pick(rng, &[5, 30, 200]),
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
             regions: None,
@@ -222,6 +227,13 @@ pub(super) fn config(cluster: ClusterId, member: MemberId, rng: &mut Rng) -> Con
         reads: pick(rng, &[2, 100]),
     };
     config
+}
+
+/// The bounds of one run of a member. Most let a few keys overflow its buffers.
+pub(super) fn bounds(config: &Config) -> Bounds {
+    let mut rng = Rng::with_seed(config.seed);
+    let small = Bounds { turn_changes: rng.u64(2..=3), listed_deletions: rng.u64(1..=2) };
+    pick(&mut rng, &[small, small, Bounds::default()])
 }
 
 /// The kind of engine of a member; members may differ.

@@ -3,7 +3,7 @@
 use replication::messages::{ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal};
 
 use replication::request_ids::is_own;
-use replication::wal::{SegmentSource as _, read_range};
+use replication::wal::{RangeReader, SegmentPart, SegmentSource as _};
 use state::apply::CommandReply;
 
 use super::member::Member;
@@ -71,7 +71,8 @@ impl Member {
                 segments.into_iter().for_each(|it| self.disk.remove(it, rng))
             }
             ConsensusOutput::Fetch(range) => {
-                let entries = read_range(&range, |id| self.disk.read(id)).unwrap_or_default();
+                let read = |part: SegmentPart| self.disk.read(part.segment).map(|it| part.of(&it));
+                let entries = RangeReader::new(1 << 20).read(&range, read).unwrap_or_default();
                 return Ok(Some(ConsensusInput::Fetched { low: range.low, entries }));
             }
             ConsensusOutput::Apply(entries) => {

@@ -63,7 +63,8 @@ impl Cluster {
             return Ok(());
         }
         let is_restored = self.committed.keyspaces().model(id).compacted() > 0;
-        if is_restored || self.settings.deletes_in_steps && !id.is_default() {
+        let in_steps = self.settings.deletes_in_steps && !id.is_default();
+        if is_restored || in_steps || self.settings.deletes_ranges {
             // The search begins without keys, and deletes single ones.
             return Ok(());
         }

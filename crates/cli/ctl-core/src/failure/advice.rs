@@ -47,7 +47,7 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     (
         "more memory than is free",
-        "Delete or read the keys in smaller ranges, or add memory: docs/configuration.md#metastore-limits",
+        "Use smaller ranges and compact after each deletion, or add memory: docs/configuration.md#metastore-limits",
     ),
     (
         "too many watches",

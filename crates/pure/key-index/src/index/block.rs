@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use triomphe::Arc;
 
 use super::heads::common_prefix;
-use super::rows::{Row, Rows};
+use super::rows::{Details, Row, Rows};
 
 /// The rows of a full block. A leaf has a bit for each, and one more row before it splits.
 pub(super) const ROWS_MAX: usize = 62;
@@ -42,7 +42,7 @@ impl Block {
                 let pairs = rest.iter().rev().zip(suffix.iter().rev());
                 suffix = &suffix[suffix.len() - pairs.take_while(|(a, b)| a == b).count()..];
             }
-            row_bytes += rest.len() + row.details.len();
+            row_bytes += rest.len() + row.details.bytes().len();
         }
         let prefix_at = rows.len() * END_BYTES;
         let rows_at = prefix_at + prefix.len() + suffix.len();
@@ -52,7 +52,7 @@ impl Block {
         bytes.extend_from_slice(suffix);
         for (i, row) in rows.iter().enumerate() {
             bytes.extend_from_slice(&row.key[prefix.len()..row.key.len() - suffix.len()]);
-            bytes.extend_from_slice(row.details);
+            bytes.extend_from_slice(row.details.bytes());
             let end = offset(bytes.len() - rows_at);
             bytes[i * END_BYTES..][..END_BYTES].copy_from_slice(&end.to_le_bytes());
         }
@@ -74,6 +74,10 @@ impl Block {
 
     pub(super) fn size_bytes(&self) -> usize {
         self.bytes.len()
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        !self.bytes.is_unique()
     }
 
     /// At least the size of the rows with their whole keys.
@@ -126,7 +130,7 @@ impl Block {
         let mut rows = Rows::with_capacity(self.len(), self.unpacked_bytes());
         for i in 0..self.len() {
             let Row { key, details } = self.short_row(i);
-            rows.push([self.prefix(), key, self.suffix(), details]);
+            rows.push([self.prefix(), key, self.suffix(), details.bytes()]);
         }
         rows
     }
@@ -135,7 +139,7 @@ impl Block {
     pub(super) fn with(&self, i: usize, row: Row<'_>) -> Block {
         let rest = row.key.strip_prefix(self.prefix());
         if let Some(key) = rest.and_then(|rest| rest.strip_suffix(self.suffix())) {
-            return self.splice(i, i, Some(Row { key, ..row }));
+            return self.with_short_row(i, Row { key, ..row });
         }
         let rows = self.unpack();
         let mut rows = rows.to_vec();
@@ -143,27 +147,37 @@ impl Block {
         Block::of(&rows)
     }
 
-    /// A copy without the row at `i`.
-    pub(super) fn without(&self, i: usize) -> Block {
-        self.splice(i, i + 1, None)
+    /// A copy with other details for each row, and without the rows that have none.
+    pub(super) fn with_details(&self, details: &[Option<Details<'_>>]) -> Block {
+        let prefix_at = details.iter().flatten().count() * END_BYTES;
+        let mut bytes = Vec::with_capacity(2 * self.bytes.len());
+        bytes.resize(prefix_at, 0);
+        bytes.extend_from_slice(&self.bytes[self.prefix_at as usize..self.rows_at as usize]);
+
+        let rows_at = bytes.len();
+        let kept = details.iter().enumerate().filter_map(|(i, details)| Some((i, (*details)?)));
+        for (at, (i, details)) in kept.enumerate() {
+            bytes.extend_from_slice(self.short_row(i).key);
+            bytes.extend_from_slice(details.bytes());
+            let end = offset(bytes.len() - rows_at);
+            bytes[at * END_BYTES..][..END_BYTES].copy_from_slice(&end.to_le_bytes());
+        }
+        Block::new(&bytes, prefix_at, self.prefix(), self.suffix())
     }
 
-    /// Replaces the rows `from..until` by a short row or by none, without decoding the others.
-    fn splice(&self, from: usize, until: usize, row: Option<Row<'_>>) -> Block {
-        let Row { key, details } = row.unwrap_or(Row { key: &[], details: &[] });
-        let (start, old_end) = (self.start(from), self.start(until));
-        let end = start + key.len() + details.len();
-        let mut bytes = Vec::with_capacity(self.bytes.len() + END_BYTES + end - start);
-        bytes.extend_from_slice(&self.bytes[..from * END_BYTES]);
-        if row.is_some() {
-            bytes.extend_from_slice(&offset(end).to_le_bytes());
+    /// Inserts a short row without decoding the others.
+    fn with_short_row(&self, at: usize, row: Row<'_>) -> Block {
+        let start = self.start(at);
+        let row_bytes = row.key.len() + row.details.bytes().len();
+        let mut bytes = Vec::with_capacity(self.bytes.len() + END_BYTES + row_bytes);
+        bytes.extend_from_slice(&self.bytes[..at * END_BYTES]);
+        for i in at..=self.len() {
+            bytes.extend_from_slice(&offset(self.start(i) + row_bytes).to_le_bytes());
         }
-        for i in until..self.len() {
-            bytes.extend_from_slice(&offset(self.start(i + 1) - old_end + end).to_le_bytes());
-        }
-        let (prefix_at, rows_at) = (bytes.len(), self.rows_at as usize);
-        let before = &self.bytes[self.prefix_at as usize..rows_at + start];
-        for part in [before, key, details, &self.bytes[rows_at + old_end..]] {
+
+        let prefix_at = bytes.len();
+        let (before, after) = self.bytes.split_at(self.rows_at as usize + start);
+        for part in [&before[self.prefix_at as usize..], row.key, row.details.bytes(), after] {
             bytes.extend_from_slice(part);
         }
         Block::new(&bytes, prefix_at, self.prefix(), self.suffix())

@@ -1,52 +1,48 @@
 //! A key in the tree, and which of its versions a reader sees.
 //!
-//! A [`Slot`] is shared by all copies of its leaf, so that storing a newer version into it is seen through each of them. A packed
-//! key has one version and no slot.
+//! A [`Slot`] is shared by all copies of its leaf, so that storing a newer version into it is seen
+//! through each of them. A packed key has no slot, and its records are built for each reader.
 
-use std::ops::RangeInclusive;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
 use triomphe::Arc;
 
-use super::block::Block;
-use super::rows::Row;
+use super::leaf::PackedLeaf;
+use super::rows::Details;
 use crate::record::{Link, LinkedKey, Record};
-use crate::types::Revision;
+use crate::types::{Revision, Version};
 
 #[derive(Clone, Copy)]
 pub(super) enum Entry<'a> {
-    Slot {
-        slot: &'a Slot,
-        live: bool,
-    },
-    /// A live key.
-    Packed {
-        block: &'a Block,
-        at: usize,
-    },
+    Slot { slot: &'a Slot, live: bool },
+    Packed { leaf: &'a PackedLeaf, at: usize },
 }
 
 /// Which version of each key a reader sees.
 #[derive(Clone, Copy)]
 pub(super) struct Visibility {
-    pub(super) revision: Revision,
-    /// The live bits of the tree are those at this revision: slots that are not live need not be read.
+    pub(super) last: Version,
+    /// The live bits of the tree are those at this version: keys that are not live need not be read.
     pub(super) live_only: bool,
 }
 
 impl Visibility {
-    pub(super) const NEWEST: Visibility = Visibility { revision: Revision::MAX, live_only: true };
+    pub(super) const NEWEST: Visibility = Visibility { last: Version::MAX, live_only: true };
 }
 
 impl Entry<'_> {
     pub(super) fn is_live(self) -> bool {
-        !matches!(self, Entry::Slot { live: false, .. })
+        match self {
+            Entry::Slot { live, .. } => live,
+            Entry::Packed { leaf, at } => leaf.is_live(at),
+        }
     }
 
     pub(super) fn key(self) -> Bytes {
         match self {
             Entry::Slot { slot, .. } => Bytes::copy_from_slice(&slot.key()),
-            Entry::Packed { block, at } => block.key(at).into(),
+            Entry::Packed { leaf, at } => leaf.block.key(at).into(),
         }
     }
 
@@ -54,20 +50,24 @@ impl Entry<'_> {
     #[inline]
     pub(super) fn visible(self, visibility: Visibility) -> Option<Record> {
         match self {
-            Entry::Slot { live: false, .. } if visibility.live_only => None,
+            _ if visibility.live_only && !self.is_live() => None,
             Entry::Slot { slot, .. } => {
-                slot.newest().get_at(visibility.revision).filter(Record::is_put)
+                slot.newest().get_at(visibility.last).filter(Record::is_put)
             }
-            Entry::Packed { .. } => self.exists(visibility).then(|| self.newest()),
+            Entry::Packed { .. } if visibility.live_only => Some(self.newest()),
+            Entry::Packed { leaf, at } => leaf.versions(at).find(visibility.last, |it| {
+                Some(it.is_put().then(|| it.to_record(&leaf.block.key_parts(at))))
+            })?,
         }
     }
 
     /// Whether a put is visible. It decodes no packed key.
     pub(super) fn exists(self, visibility: Visibility) -> bool {
         match self {
+            _ if visibility.live_only => self.is_live(),
             Entry::Slot { .. } => self.visible(visibility).is_some(),
-            Entry::Packed { block, at } => {
-                visibility.live_only || block.short_row(at).revision() <= visibility.revision
+            Entry::Packed { leaf, at } => {
+                leaf.versions(at).find(visibility.last, |it| Some(it.is_put())) == Some(true)
             }
         }
     }
@@ -76,23 +76,44 @@ impl Entry<'_> {
     pub(super) fn newest(self) -> Record {
         match self {
             Entry::Slot { slot, .. } => slot.newest().get().expect("a slot has a version"),
-            Entry::Packed { block, at } => {
-                Row { key: &block.key(at), ..block.short_row(at) }.to_record()
+            Entry::Packed { leaf, at } => {
+                leaf.versions(at).newest().to_record(&leaf.block.key_parts(at))
             }
         }
     }
 
-    /// The newest version in `revisions`, even if it is a deletion. It decodes no other packed key.
-    pub(super) fn newest_in(self, revisions: &RangeInclusive<Revision>) -> Option<Record> {
-        match self {
-            Entry::Slot { slot, .. } => slot
-                .newest()
-                .get_at(*revisions.end())
-                .filter(|record| revisions.contains(&record.revision())),
-            Entry::Packed { block, at } => {
-                revisions.contains(&block.short_row(at).revision()).then(|| self.newest())
+    /// Visits the versions in `revisions`, newest first. Each one links to the version before it.
+    pub(super) fn scan_changes(
+        self,
+        revisions: &RangeInclusive<Revision>,
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let last = Version::last_of(*revisions.end());
+        let (leaf, at) = match self {
+            Entry::Packed { leaf, at } => (leaf, at),
+            Entry::Slot { slot, .. } => {
+                let chain = std::iter::successors(slot.newest().get_at(last), Record::previous);
+                let mut changes = chain.take_while(|it| revisions.contains(&it.revision()));
+                return changes.try_for_each(|record| visit(&record));
             }
-        }
+        };
+
+        let to_record = |details: Details<'_>| details.to_record(&leaf.block.key_parts(at));
+        let mut newer: Option<Record> = None;
+        let end = leaf.versions(at).find(last, |details| {
+            let is_wanted = revisions.contains(&details.revision());
+            let record = (is_wanted || newer.is_some()).then(|| to_record(details));
+            if let Some((newer, record)) = newer.take().zip(record.clone()) {
+                newer.follow(record);
+                if visit(&newer).is_break() {
+                    return Some(ControlFlow::Break(()));
+                }
+            }
+
+            newer = record;
+            (!is_wanted).then_some(ControlFlow::Continue(()))
+        });
+        end.unwrap_or_else(|| newer.as_ref().map_or(ControlFlow::Continue(()), visit))
     }
 
     /// Whether the key is in a slot whose newest version is `record`.
@@ -103,7 +124,7 @@ impl Entry<'_> {
     pub(super) fn may_have_lease(self) -> bool {
         match self {
             Entry::Slot { live, .. } => live,
-            Entry::Packed { block, at } => block.short_row(at).has_lease(),
+            Entry::Packed { leaf, at } => leaf.versions(at).newest().has_lease(),
         }
     }
 }

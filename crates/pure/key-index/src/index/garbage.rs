@@ -1,4 +1,5 @@
-//! The versions that a compaction can drop. They are recorded when they are superseded or deleted.
+//! The versions that a compaction can drop from a plain tree. They are recorded when they are
+//! superseded or deleted.
 //!
 //! A change supersedes the version before it in the chain of its key. The first queue holds the
 //! *superseding* change: unlinking the version before it is one step, however long the chain is, and
@@ -13,13 +14,12 @@
 //! 1. The version before a change at or below L is unlinked. If it is a put, it is dropped.
 //! 2. A tombstone below C and at or below L is dropped; if nothing followed it, with its key's slot.
 //!    Exactly at C it stays: history and hash of a compacted store still contain it.
-//! 3. A key that is left with one put without a value is packed. This comes last, so that each leaf is packed once.
 
 use std::collections::VecDeque;
 
 use mutants::Mutant;
 
-use crate::record::{Record, RecordKind};
+use crate::record::Record;
 use crate::types::Revision;
 
 /// The queues, each in revision order.
@@ -27,7 +27,6 @@ use crate::types::Revision;
 pub(super) struct Garbage {
     superseding: Queue,
     tombstones: Queue,
-    unlinked: Queue,
 }
 
 impl Garbage {
@@ -39,18 +38,6 @@ impl Garbage {
     /// Notes a deletion.
     pub(super) fn deleted(&mut self, tombstone: &Record) {
         self.tombstones.push(tombstone.clone());
-    }
-
-    /// Notes that `record` has no previous version any more.
-    pub(super) fn unlinked(&mut self, record: Record) {
-        if record.kind() == RecordKind::Stored {
-            self.unlinked.push(record);
-        }
-    }
-
-    /// The next put that may be the only version of its key.
-    pub(super) fn next_unlinked(&mut self) -> Option<Record> {
-        self.unlinked.pop_if(|_| true)
     }
 
     /// The next change at or below `lowest_read` that has superseded another.
@@ -77,7 +64,6 @@ impl Garbage {
     pub(super) fn is_done(&self, compacted: Revision) -> bool {
         self.superseding.front().is_none_or(|record| record.revision() > compacted)
             && self.tombstones.front().is_none_or(|record| record.revision() >= compacted)
-            && self.unlinked.front().is_none()
     }
 }
 

@@ -19,11 +19,12 @@ use triomphe::{Arc, ThinArc};
 use super::entry::Entry;
 use super::heads::{self, common_prefix, head};
 use super::leaf::{Leaf, ScanStop, Separator, Split};
-use crate::record::Record;
-use crate::types::RangeEnd;
+use super::tree::{Addition, TreeBytes};
+use super::versions::DroppedVersions;
+use crate::types::{RangeEnd, Revision};
 
 /// Room in a node: one more than it keeps, so that it splits after the insertion.
-/// The first update of a packed key copies a node of each level, so wider nodes slow it down.
+/// Each change of a packed key copies a node of each level, so wider nodes slow it down.
 const ROOM: usize = 24;
 const CHILDREN_MAX: usize = ROOM - 1;
 const CHILDREN_MIN: usize = 6;
@@ -35,12 +36,37 @@ pub(super) struct Inner {
     counts: ArrayVec<u32, ROOM>,
     children: Children,
     separators: Separators,
+    /// At most the lowest [`Leaf::garbage_from`] below it.
+    garbage_from: Revision,
 }
 
 #[derive(Clone, Debug)]
 enum Children {
     Leaves(ArrayVec<Leaf, ROOM>),
     Inners(ArrayVec<Arc<Inner>, ROOM>),
+}
+
+impl Children {
+    /// The first child with the oldest garbage, and the revision of that.
+    fn oldest_garbage(&self) -> Option<(usize, Revision)> {
+        let revisions: ArrayVec<Revision, ROOM> = match self {
+            Children::Leaves(children) => children.iter().map(Leaf::garbage_from).collect(),
+            Children::Inners(children) => children.iter().map(|it| it.garbage_from).collect(),
+        };
+        revisions.into_iter().enumerate().min_by_key(|(_, revision)| *revision)
+    }
+
+    fn garbage_from(&self) -> Revision {
+        self.oldest_garbage().map_or(Revision::MAX, |(_, revision)| revision)
+    }
+}
+
+/// What a removal takes from the tree.
+pub(super) enum Removal<'a> {
+    /// The slot of a key that is not live.
+    Slot(&'a [u8]),
+    /// The versions that no reader at `lowest_read` or above sees, in the leaf with the oldest.
+    Garbage { lowest_read: Revision, dropped: &'a mut DroppedVersions },
 }
 
 /// The keys between children: child `i` holds keys from `keys[i - 1]` on and below `keys[i]`.
@@ -67,16 +93,21 @@ fn to_separators(keys: Vec<Separator>) -> Separators {
 }
 
 impl Inner {
+    fn new(counts: ArrayVec<u32, ROOM>, children: Children, keys: Vec<Separator>) -> Inner {
+        let garbage_from = children.garbage_from();
+        Inner { counts, children, separators: to_separators(keys), garbage_from }
+    }
+
     pub(super) fn empty(is_packed: bool) -> Inner {
         let children = Children::Leaves([Leaf::empty(is_packed)].into_iter().collect());
-        Inner { counts: [0].into_iter().collect(), children, separators: to_separators(Vec::new()) }
+        Inner::new([0].into_iter().collect(), children, Vec::new())
     }
 
     /// A root above two nodes.
     pub(super) fn above(left: Arc<Inner>, split: Split<Arc<Inner>>) -> Inner {
         let counts = [left.live_count(), split.right.live_count()].into_iter().collect();
         let children = Children::Inners([left, split.right].into_iter().collect());
-        Inner { counts, children, separators: to_separators(vec![split.separator]) }
+        Inner::new(counts, children, vec![split.separator])
     }
 
     /// The root above leaves in ascending order, unless there are none.
@@ -98,19 +129,18 @@ impl Inner {
             let group = nodes.by_ref().take(CHILDREN_MERGED).map(|it| (it.separator, it.right));
             let (mut keys, children): (Vec<_>, ArrayVec<_, ROOM>) = group.unzip();
             let (separator, counts) = (keys.remove(0), children.iter().map(live_count).collect());
-            let (children, separators) = (to_children(children), to_separators(keys));
-            let right = Arc::new(Inner { counts, children, separators });
+            let right = Arc::new(Inner::new(counts, to_children(children), keys));
             parents.push(Split { separator, right, append: false });
         }
         parents
     }
 
     /// Copies the node if it is shared.
-    fn make_mut(this: &mut Arc<Inner>) -> &mut Inner {
+    fn make_mut<'a>(this: &'a mut Arc<Inner>, bytes: &mut TreeBytes) -> &'a mut Inner {
         if !this.is_unique() {
             this.read_ahead();
         }
-        Arc::make_mut(this)
+        bytes.edit(this)
     }
 
     /// To count a reference waits for one cache miss after the other. Plain reads before that overlap.
@@ -123,6 +153,10 @@ impl Inner {
 
     pub(super) fn live_count(&self) -> u32 {
         self.counts.iter().sum()
+    }
+
+    pub(super) fn garbage_from(&self) -> Revision {
+        self.garbage_from
     }
 
     fn child(&self, key: &[u8]) -> usize {
@@ -197,23 +231,19 @@ impl Inner {
         ControlFlow::Continue(())
     }
 
-    /// Packs the leaf of `key`.
-    pub(super) fn pack(this: &mut Arc<Inner>, key: &[u8]) {
-        let inner = Inner::make_mut(this);
+    /// Adds the newest version of a key, which may be new.
+    pub(super) fn add(
+        this: &mut Arc<Inner>,
+        key: &[u8],
+        new: Addition<'_>,
+        bytes: &mut TreeBytes,
+    ) -> Option<Split<Arc<Inner>>> {
+        let inner = Inner::make_mut(this, bytes);
         let i = inner.child(key);
-        match &mut inner.children {
-            Children::Inners(children) => Inner::pack(&mut children[i], key),
-            Children::Leaves(children) => children[i].pack(),
-        }
-    }
-
-    /// Makes `record` the newest version of its key, which may be new.
-    pub(super) fn set(this: &mut Arc<Inner>, record: Record) -> Option<Split<Arc<Inner>>> {
-        let inner = Inner::make_mut(this);
-        let i = inner.child(record.key());
         let (separator, mut append) = match &mut inner.children {
             Children::Leaves(children) => {
-                let split = children[i].set(record);
+                let split = children[i].add(new, bytes);
+                inner.garbage_from = inner.garbage_from.min(children[i].garbage_from());
                 inner.counts[i] = children[i].live_count();
                 let split = split?;
                 inner.counts.insert(i + 1, split.right.live_count());
@@ -221,7 +251,8 @@ impl Inner {
                 (split.separator, split.append)
             }
             Children::Inners(children) => {
-                let split = Inner::set(&mut children[i], record);
+                let split = Inner::add(&mut children[i], key, new, bytes);
+                inner.garbage_from = inner.garbage_from.min(children[i].garbage_from);
                 inner.counts[i] = children[i].live_count();
                 let split = split?;
                 inner.counts.insert(i + 1, split.right.live_count());
@@ -229,6 +260,8 @@ impl Inner {
                 (split.separator, split.append)
             }
         };
+        // The new child may have the new garbage.
+        inner.garbage_from = inner.children.garbage_from();
         let mut keys = inner.separator_keys().to_vec();
         keys.insert(i, separator);
         inner.separators = to_separators(keys);
@@ -241,28 +274,43 @@ impl Inner {
         Some(Split { separator, right: Arc::new(right), append })
     }
 
-    /// Removes the slot of `key`, which is not live. If that was the last slot of `this`, it has no
-    /// children afterwards, and the caller removes it.
-    pub(super) fn remove(this: &mut Arc<Inner>, key: &[u8]) {
-        let inner = Inner::make_mut(this);
-        let i = inner.child(key);
+    /// If it removes the last key, `this` has no children afterwards, and the caller removes it.
+    pub(super) fn remove(this: &mut Arc<Inner>, removal: Removal<'_>, bytes: &mut TreeBytes) {
+        let inner = Inner::make_mut(this, bytes);
+        let is_sweep = matches!(removal, Removal::Garbage { .. });
+        let i = match removal {
+            Removal::Slot(key) => inner.child(key),
+            Removal::Garbage { .. } => inner.children.oldest_garbage().expect("it has a child").0,
+        };
+
         let emptied = match &mut inner.children {
             Children::Leaves(children) => {
-                let at = children[i].find(key).expect("the caller has found the slot");
-                children[i].remove(at);
+                match removal {
+                    Removal::Slot(key) => children[i].remove(key, bytes),
+                    Removal::Garbage { lowest_read, dropped } => {
+                        children[i].sweep(lowest_read, dropped, bytes);
+                    }
+                }
                 children[i].len() == 0
             }
             Children::Inners(children) => {
-                Inner::remove(&mut children[i], key);
+                Inner::remove(&mut children[i], removal, bytes);
                 children[i].len() == 0
             }
         };
+
         if emptied {
+            if let Children::Leaves(children) = &inner.children {
+                bytes.remove(children[i].packed_bytes(), false);
+            }
             inner.remove_child(i, i.saturating_sub(1));
         } else if i + 1 < inner.len() && inner.merges(i) {
-            inner.merge(i);
+            inner.merge(i, bytes);
         } else if i > 0 && inner.merges(i - 1) {
-            inner.merge(i - 1);
+            inner.merge(i - 1, bytes);
+        }
+        if is_sweep {
+            inner.garbage_from = inner.children.garbage_from();
         }
     }
 
@@ -294,16 +342,16 @@ impl Inner {
         }
     }
 
-    fn merge(&mut self, left: usize) {
+    fn merge(&mut self, left: usize, bytes: &mut TreeBytes) {
         let between = self.separator_keys()[left].clone();
         match &mut self.children {
             Children::Leaves(children) => {
                 let right = children[left + 1].clone();
-                children[left].merge(&right);
+                children[left].merge(&right, bytes);
             }
             Children::Inners(children) => {
                 let right = Arc::clone(&children[left + 1]);
-                Arc::make_mut(&mut children[left]).append(between, &right);
+                bytes.edit(&mut children[left]).append(between, &right);
             }
         }
         self.counts[left] += self.counts[left + 1];
@@ -321,6 +369,7 @@ impl Inner {
             }
             _ => unreachable!("neighbours are of the same height"),
         }
+        self.garbage_from = self.garbage_from.min(right.garbage_from);
         self.counts.extend(right.counts.iter().copied());
         let mut keys = self.separator_keys().to_vec();
         keys.push(between);
@@ -332,14 +381,11 @@ impl Inner {
         let mut keys = self.separator_keys().to_vec();
         let right_keys = keys.split_off(at);
         let separator = keys.pop().expect("a node that splits has many children");
-        let right = Inner {
-            counts: self.counts.drain(at..).collect(),
-            children: match &mut self.children {
-                Children::Leaves(children) => Children::Leaves(children.drain(at..).collect()),
-                Children::Inners(children) => Children::Inners(children.drain(at..).collect()),
-            },
-            separators: to_separators(right_keys),
+        let children = match &mut self.children {
+            Children::Leaves(children) => Children::Leaves(children.drain(at..).collect()),
+            Children::Inners(children) => Children::Inners(children.drain(at..).collect()),
         };
+        let right = Inner::new(self.counts.drain(at..).collect(), children, right_keys);
         self.separators = to_separators(keys);
         (separator, right)
     }
@@ -385,6 +431,7 @@ impl Inner {
         let rule = |holds: bool, rule: &str| if holds { Ok(()) } else { Err(rule.to_owned()) };
         rule(keys.len() + 1 == self.len(), "one separator between two children")?;
         rule(self.len() <= CHILDREN_MAX, "room in the node")?;
+        rule(self.garbage_from <= self.children.garbage_from(), "oldest garbage")?;
         let (mut height, mut leaves, mut slots) = (0, 0, 0);
         for i in 0..self.len() {
             let low = if i == 0 { low } else { Some(&keys[i - 1].slice) };
@@ -411,6 +458,6 @@ impl Inner {
     }
 
     pub(super) fn miscount(this: &mut Arc<Inner>) {
-        Inner::make_mut(this).counts[0] += 1;
+        Arc::make_mut(this).counts[0] += 1;
     }
 }

@@ -9,8 +9,9 @@ use triomphe::{Arc, ThinArc};
 
 use super::entry::{Entry, Slot};
 use super::heads::common_prefix;
-use crate::record::Record;
-use crate::types::RangeEnd;
+use super::tree::{Addition, TreeBytes};
+use super::versions::DroppedVersions;
+use crate::types::{RangeEnd, Revision};
 
 mod packed;
 mod plain;
@@ -98,29 +99,53 @@ impl Leaf {
     pub(super) fn entry(&self, i: usize) -> Entry<'_> {
         match self {
             Leaf::Plain(leaf) => leaf.entry(i),
-            Leaf::Packed(leaf) => leaf.entry(i),
+            Leaf::Packed(leaf) => Entry::Packed { leaf, at: i },
         }
     }
 
-    /// Makes `record` the newest version of its key, which may be new. A full leaf splits.
-    pub(super) fn set(&mut self, record: Record) -> Option<Split<Leaf>> {
+    /// Adds the newest version of a key, which may be new. A full leaf splits.
+    pub(super) fn add(&mut self, new: Addition<'_>, bytes: &mut TreeBytes) -> Option<Split<Leaf>> {
+        match (self, new) {
+            (Leaf::Plain(leaf), Addition::Record(record)) => bytes.edit(leaf).set(record.clone()),
+            (Leaf::Packed(leaf), Addition::Row { row, superseded }) => {
+                bytes.edit(leaf).add(row, superseded, bytes)
+            }
+            _ => unreachable!("the tree knows the kind of its leaves"),
+        }
+    }
+
+    /// Removes the slot of a key that is not live.
+    pub(super) fn remove(&mut self, key: &[u8], bytes: &mut TreeBytes) {
+        let at = self.find(key).expect("the caller has found the slot");
+        let Leaf::Plain(leaf) = self else { unreachable!("only plain leaves have slots") };
+        bytes.edit(leaf).remove(at);
+    }
+
+    /// A sweep below this revision finds nothing here. Plain leaves do not record their garbage.
+    pub(super) fn garbage_from(&self) -> Revision {
         match self {
-            Leaf::Plain(leaf) => Arc::make_mut(leaf).set(record),
-            Leaf::Packed(leaf) => PackedLeaf::make_mut(leaf).set(record),
+            Leaf::Plain(_) => Revision::MAX,
+            Leaf::Packed(leaf) => leaf.garbage_from,
         }
     }
 
-    pub(super) fn remove(&mut self, i: usize) {
-        match self {
-            Leaf::Plain(leaf) => Arc::make_mut(leaf).remove(i),
-            Leaf::Packed(leaf) => PackedLeaf::make_mut(leaf).remove(i),
-        }
-    }
-
-    /// Drops the slots of all keys that need none any more.
-    pub(super) fn pack(&mut self) {
+    /// See [`PackedLeaf::sweep`].
+    pub(super) fn sweep(
+        &mut self,
+        lowest_read: Revision,
+        dropped: &mut DroppedVersions,
+        bytes: &mut TreeBytes,
+    ) {
         if let Leaf::Packed(leaf) = self {
-            PackedLeaf::make_mut(leaf).pack();
+            bytes.edit(leaf).sweep(lowest_read, dropped, bytes);
+        }
+    }
+
+    /// The memory of a packed leaf, without its chunks.
+    pub(super) fn packed_bytes(&self) -> usize {
+        match self {
+            Leaf::Plain(_) => 0,
+            Leaf::Packed(leaf) => leaf.size_bytes(),
         }
     }
 
@@ -134,10 +159,10 @@ impl Leaf {
     }
 
     /// Takes over the keys of the right neighbour.
-    pub(super) fn merge(&mut self, right: &Leaf) {
+    pub(super) fn merge(&mut self, right: &Leaf, bytes: &mut TreeBytes) {
         match (self, right) {
-            (Leaf::Plain(left), Leaf::Plain(right)) => Arc::make_mut(left).merge(right),
-            (Leaf::Packed(left), Leaf::Packed(right)) => PackedLeaf::make_mut(left).merge(right),
+            (Leaf::Plain(left), Leaf::Plain(right)) => bytes.edit(left).merge(right),
+            (Leaf::Packed(left), Leaf::Packed(right)) => bytes.edit(left).merge(right, bytes),
             _ => unreachable!("the leaves of a tree are of one kind"),
         }
     }
@@ -157,9 +182,8 @@ impl Leaf {
         };
         for ahead in (start..stop).step_by(AHEAD) {
             let next = ahead..stop.min(ahead + AHEAD);
-            match self {
-                Leaf::Plain(leaf) => leaf.read_ahead(next.clone()),
-                Leaf::Packed(leaf) => leaf.read_ahead(next.clone()),
+            if let Leaf::Plain(leaf) = self {
+                leaf.read_ahead(next.clone());
             }
             for i in next {
                 visit(self.entry(i)).map_break(ScanStop::Visitor)?;
@@ -183,7 +207,7 @@ impl Leaf {
     pub(super) fn slots(&self) -> &[Slot] {
         match self {
             Leaf::Plain(leaf) => &leaf.slots,
-            Leaf::Packed(leaf) => &leaf.slots,
+            Leaf::Packed(_) => &[],
         }
     }
 
@@ -201,19 +225,19 @@ impl Leaf {
 }
 
 /// The bits below `i`, which is at most 63.
-fn below(i: usize) -> u64 {
+pub(super) fn below(i: usize) -> u64 {
     (1 << i) - 1
 }
 
-fn has_bit(bits: u64, i: usize) -> bool {
+pub(super) fn has_bit(bits: u64, i: usize) -> bool {
     bits >> i & 1 == 1
 }
 
-fn set_bit(bits: &mut u64, i: usize, bit: bool) {
+pub(super) fn set_bit(bits: &mut u64, i: usize, bit: bool) {
     *bits = *bits & !(1 << i) | u64::from(bit) << i;
 }
 
-fn insert_bit(bits: &mut u64, i: usize, bit: bool) {
+pub(super) fn insert_bit(bits: &mut u64, i: usize, bit: bool) {
     *bits = *bits & below(i) | u64::from(bit) << i | (*bits & !below(i)) << 1;
 }
 
@@ -225,6 +249,8 @@ fn remove_bit(bits: &mut u64, i: usize) {
 impl Leaf {
     /// Checks the invariants of a leaf whose keys are between `low` and `high`.
     pub(super) fn check(&self, low: Option<&[u8]>, high: Option<&[u8]>) -> Result<(), String> {
+        use crate::record::Record;
+
         let records: Vec<Record> = (0..self.len()).map(|i| self.entry(i).newest()).collect();
         let keys: Vec<&[u8]> = records.iter().map(Record::key).collect();
         let holds = [

@@ -6,21 +6,31 @@
 //!
 //! To insert each change would cost cache misses and a copy of its block. The merge frees each block that it has read, so the runs
 //! and the tree together take little more memory than the tree.
+//!
+//! That holds only while most changes have different keys: a row of a run has its key, and a later
+//! version in the tree has none. So the loader [ends](IndexLoader::is_full) where many are superseded.
 
 use triomphe::Arc;
 
+use super::Forgotten;
 use super::block::{BLOCK_BYTES_FULL, Block, ROWS_MAX};
 use super::leaf::{Leaf, PackedLeaf, Split};
 use super::rows::{Row, Rows};
-use super::tree::Tree;
-use crate::record::{Record, Summary};
-use crate::types::Version;
+use super::tree::{Tree, TreeBytes};
+use super::versions::{Versions, VersionsBuilder};
+use crate::record::Summary;
+use crate::types::{Revision, Version};
 
 mod merge;
 mod run;
+mod superseded_share;
 
 use merge::Merge;
 use run::Run;
+use superseded_share::SupersededShare;
+
+/// Superseded changes may take as much memory as one run, or one of so many parts of all runs.
+const SUPERSEDED_PARTS: u64 = 16;
 
 /// The rows of a run. Longer runs leave the cache while they are sorted, and shorter ones while they are merged.
 const RUN_BYTES: usize = 4 << 20;
@@ -30,20 +40,43 @@ pub struct IndexLoader {
     runs: Vec<Run>,
     unsorted: Rows,
     run_bytes: usize,
+    share: SupersededShare,
     pub(super) newest: Version,
+}
+
+/// A deletion, or a put that has superseded another.
+pub(super) struct LoadedGarbage {
+    pub(super) change: Forgotten,
+    pub(super) superseded: Option<Forgotten>,
 }
 
 impl Default for IndexLoader {
     fn default() -> IndexLoader {
-        IndexLoader::with_run_bytes(RUN_BYTES)
+        IndexLoader::new(0)
     }
 }
 
 impl IndexLoader {
+    /// A loader for a history of about so many changes.
+    pub fn new(changes_count: u64) -> IndexLoader {
+        IndexLoader {
+            runs: Vec::new(),
+            unsorted: Rows::default(),
+            run_bytes: RUN_BYTES,
+            share: SupersededShare::new(changes_count),
+            newest: Version::default(),
+        }
+    }
+
     /// A loader that sorts so many bytes at a time.
     pub fn with_run_bytes(run_bytes: usize) -> IndexLoader {
-        let (unsorted, newest) = Default::default();
-        IndexLoader { runs: Vec::new(), unsorted, run_bytes, newest }
+        IndexLoader { run_bytes, ..IndexLoader::default() }
+    }
+
+    /// Whether further changes should be added to the loaded index, which needs less memory.
+    pub fn is_full(&self) -> bool {
+        let SupersededShare { all_bytes, superseded_bytes, .. } = self.share;
+        superseded_bytes > (all_bytes / SUPERSEDED_PARTS).max(self.run_bytes as u64)
     }
 
     /// # Panics
@@ -51,6 +84,7 @@ impl IndexLoader {
     pub fn add(&mut self, change: &Summary<'_>) {
         assert!(change.version > self.newest, "{:?} after {:?}", change.version, self.newest);
         self.newest = change.version;
+        self.share.add(change);
         self.unsorted.push_change(change);
         if self.unsorted.size_bytes() >= self.run_bytes {
             self.runs.push(Run::sorted(&self.unsorted));
@@ -58,16 +92,16 @@ impl IndexLoader {
         }
     }
 
-    /// Returns the tree, and in ascending order the changes that are deletions or have a previous version.
-    pub(super) fn finish(mut self) -> (Tree, Vec<Record>) {
-        self.runs.push(Run::sorted(&self.unsorted));
+    /// Returns the tree, and its garbage in ascending order.
+    pub(super) fn finish(mut self) -> (Tree, Vec<LoadedGarbage>) {
+        self.runs.push(Run::sorted(&std::mem::take(&mut self.unsorted)));
         let (mut merge, mut leaves) = (Merge::new(self.runs), Leaves::default());
         while let Some(row) = merge.row() {
             if leaves.rows.last().is_some_and(|last| last.key == row.key) {
                 leaves.add_version(row);
             } else if let Some(block) = merge.whole_block() {
                 leaves.end_leaf();
-                leaves.add_leaf(block.clone());
+                leaves.add_leaf(PackedLeaf::of_live_keys(block.clone()));
                 merge.skip_block();
                 continue;
             } else {
@@ -76,8 +110,8 @@ impl IndexLoader {
             merge.skip_row();
         }
         leaves.end_leaf();
-        leaves.garbage.sort_unstable_by_key(|(version, _)| *version);
-        (Tree::packed(leaves.done), leaves.garbage.into_iter().map(|(_, it)| it).collect())
+        leaves.garbage.sort_unstable_by_key(|garbage| garbage.change.version);
+        (Tree::packed(leaves.done, leaves.bytes), leaves.garbage)
     }
 }
 
@@ -85,14 +119,16 @@ impl IndexLoader {
 #[derive(Default)]
 struct Leaves {
     done: Vec<Split<Leaf>>,
+    bytes: TreeBytes,
     /// The last key in `done`.
     last_key: Vec<u8>,
     /// The oldest version of each key of the next leaf.
     rows: Rows,
-    /// The position and the newest version of those that need a slot.
-    slots: Vec<(usize, Record)>,
-    /// With their versions, so that sorting reads no record.
-    garbage: Vec<(Version, Record)>,
+    /// The position and all versions of those of its keys that have several.
+    changed: Vec<(usize, VersionsBuilder)>,
+    garbage: Vec<LoadedGarbage>,
+    /// The garbage of the next leaf begins here.
+    garbage_done: usize,
 }
 
 impl Leaves {
@@ -100,44 +136,60 @@ impl Leaves {
         if self.rows.len() == ROWS_MAX || self.rows.size_bytes() >= BLOCK_BYTES_FULL {
             self.end_leaf();
         }
-        self.rows.push([row.key, row.details]);
-        if !row.is_put() {
-            self.add_slot(row.to_record());
+        self.rows.push([row.key, row.details.bytes()]);
+        if !row.details.is_put() {
+            let change = row.details.describe(row.key.len());
+            self.garbage.push(LoadedGarbage { change, superseded: None });
         }
     }
 
     /// Adds a newer version of the last key.
     fn add_version(&mut self, row: Row<'_>) {
         let last = self.rows.len() - 1;
-        let record = row.to_record();
-        record.follow(match self.slots.pop_if(|(i, _)| *i == last) {
-            Some((_, previous)) => previous,
-            None => self.rows.get(last).to_record(),
-        });
-        self.add_slot(record);
-    }
+        if self.changed.last().is_none_or(|(i, _)| *i != last) {
+            self.changed.push((last, VersionsBuilder::from(only(self.rows.get(last)))));
+        }
+        let (_, key) = self.changed.last_mut().expect("it was just added");
 
-    fn add_slot(&mut self, record: Record) {
-        self.garbage.push((record.version(), record.clone()));
-        self.slots.push((self.rows.len() - 1, record));
+        let change = row.details.describe(row.key.len());
+        let previous = key.versions().map(|it| it.newest().describe(row.key.len()));
+        let superseded = previous.filter(|it| it.is_put);
+        if superseded.is_some() || !change.is_put {
+            self.garbage.push(LoadedGarbage { change, superseded });
+        }
+        key.push(row.details, &mut self.bytes);
     }
 
     fn end_leaf(&mut self) {
-        if self.rows.len() > 0 {
-            self.add_leaf(Block::of(&self.rows.to_vec()));
-            self.rows.clear();
+        if self.rows.len() == 0 {
+            return;
         }
+
+        let rows = self.rows.to_vec();
+        let mut versions: Vec<Versions<'_>> = rows.iter().copied().map(only).collect();
+        for (i, key) in &self.changed {
+            versions[*i] = key.versions().expect("it has several");
+        }
+        let revisions = self.garbage[self.garbage_done..].iter().map(|it| it.change.version.main);
+        let garbage_from = revisions.min().unwrap_or(Revision::MAX);
+
+        self.add_leaf(PackedLeaf::new(Block::of(&rows), &versions, garbage_from));
+        self.rows.clear();
+        self.changed.clear();
+        self.garbage_done = self.garbage.len();
     }
 
-    fn add_leaf(&mut self, block: Block) {
+    fn add_leaf(&mut self, leaf: PackedLeaf) {
+        let block = &leaf.block;
         let first = block.key(0);
         let last = std::mem::replace(&mut self.last_key, block.key(block.len() - 1));
-        let mut leaf = PackedLeaf::new(block);
-        for (i, record) in self.slots.drain(..) {
-            leaf.set_slot(i, record);
-        }
+        self.bytes.add(leaf.size_bytes());
         // The separator of the first leaf is not used, and no key precedes it.
         let is_first = self.done.is_empty();
         self.done.push(Split::new(&last, &first, Leaf::Packed(Arc::new(leaf)), is_first));
     }
+}
+
+fn only(row: Row<'_>) -> Versions<'_> {
+    Versions { row: row.details, chunk: None, later: &[] }
 }

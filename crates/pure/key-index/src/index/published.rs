@@ -42,17 +42,15 @@ use crate::types::Revision;
 pub(super) const RING_REVISIONS: u16 = 1000;
 /// The same for one of many indexes. Each tree keeps the nodes that were replaced since, also while its index is idle.
 pub(super) const RING_REVISIONS_SMALL: u16 = 30;
-/// Edits by writes after which a tree leaves the ring early. Each edit may keep some KiB of replaced nodes, so a thousand large
-/// transactions would keep more memory than millions of packed keys.
-const RING_EDITS_MAX: u64 = 16 * 1024;
-/// Edits of one publish that count for this, so that the deletion of one large range does not empty the ring.
-const RING_EDITS_PER_TREE_MAX: usize = 4 * 1024;
-/// Liveness changes that a published tree remembers. With more, counting the keys of a revision that it
-/// covers would be slower than visiting them.
-pub(super) const LIVENESS_CHANGES_MAX: usize = 16 * 1024;
+/// A tree leaves the ring early when it keeps so many bytes that newer ones have replaced. Each
+/// write may replace some KiB, so a thousand large transactions would keep more than millions of keys.
+const RING_BYTES_MAX: u64 = 8 << 20;
+/// The size of the liveness changes that a published tree remembers: some 16,000. With more, counting
+/// the keys of a revision that it covers would be slower than visiting them.
+pub(super) const LIVENESS_BYTES_MAX: usize = 2 << 20;
 /// The budget of each publish for [freeing old trees](super::retired): less than 100 us.
 const FREED_PER_PUBLISH: usize = 32;
-/// The further budget for each edit by a write. It replaces a leaf, and may add a slot whose removal replaces another one.
+/// The further budget for each edit. It replaces a leaf, and may add a slot whose removal replaces another one.
 const FREED_PER_EDIT: usize = 3;
 
 /// Few readers need the ring. So its cells have locks, whose writer does not visit every thread.
@@ -63,6 +61,8 @@ pub(super) struct Shared {
     pub(super) current: ArcSwap<PublishedTree>,
     ring: Box<[Cell]>,
     compacted: AtomicI64,
+    /// See [`KeyIndex::keep_from`](super::KeyIndex::keep_from).
+    kept_from: AtomicI64,
     /// How many readers have registered for a revision. Few do, hence a lock.
     registered: Mutex<BTreeMap<Revision, usize>>,
 }
@@ -73,6 +73,14 @@ const NEVER: i64 = i64::MIN;
 impl Shared {
     pub(super) fn compacted(&self) -> Option<Revision> {
         Some(self.compacted.load(Ordering::SeqCst)).filter(|&c| c != NEVER).map(Revision)
+    }
+
+    pub(super) fn kept_from(&self) -> Revision {
+        Revision(self.kept_from.load(Ordering::SeqCst))
+    }
+
+    pub(super) fn keep_from(&self, revision: Revision) {
+        self.kept_from.store(revision.0, Ordering::SeqCst);
     }
 
     /// Whether `revision` may not be read any more. To be asked after its tree is counted.
@@ -155,8 +163,6 @@ pub(super) struct PublishedTrees {
     /// The trees in the ring, oldest first; the last one is also `current`.
     ring: VecDeque<WeakTree>,
     ring_revisions: i64,
-    /// All edits that count for [`RING_EDITS_MAX`].
-    edits_total: u64,
     pub(super) retired: RetiredTrees,
 }
 
@@ -166,8 +172,8 @@ struct WeakTree {
     number: u64,
     first: Revision,
     last: Revision,
-    /// [`PublishedTrees::edits_total`] when it was published.
-    edits_total: u64,
+    /// [`TreeBytes::replaced`](super::tree::TreeBytes::replaced) when it was published.
+    replaced_bytes: u64,
     published: Weak<PublishedTree>,
 }
 
@@ -191,13 +197,13 @@ impl PublishedTrees {
             current: ArcSwap::new(Arc::clone(&published)),
             ring: (0..ring_trees).map(|_| Cell::default()).collect(),
             compacted: AtomicI64::new(compacted.map_or(NEVER, |revision| revision.0)),
+            kept_from: AtomicI64::new(Revision::MAX.0),
             registered: Mutex::default(),
         };
         shared.cell(0).write().replace(Arc::clone(&published));
         PublishedTrees {
             shared: Arc::new(shared),
-            ring: VecDeque::from([WeakTree::of(&published, 0)]),
-            edits_total: 0,
+            ring: VecDeque::from([WeakTree::of(&published)]),
             ring_revisions: ring_revisions.into(),
             retired: RetiredTrees::default(),
         }
@@ -220,10 +226,10 @@ impl PublishedTrees {
         liveness_changes: Option<Vec<Record>>,
         edits: usize,
     ) {
-        self.edits_total += edits.min(RING_EDITS_PER_TREE_MAX) as u64;
+        let replaced_bytes = tree.bytes.replaced;
         let newest = self.newest().clone();
         if last == newest.last {
-            // The sweep has removed or packed slots that nobody needs; nothing else has changed.
+            // The sweep has removed versions that nobody needs; nothing else has changed.
             let old = self.shared.current.load_full();
             let first = newest.first.max(self.shared.compacted().unwrap_or(newest.first));
             let liveness_changes = Arc::clone(&old.liveness_changes);
@@ -239,16 +245,16 @@ impl PublishedTrees {
             let published = PublishedTree { number, first, last, tree, liveness_changes };
             let published = Arc::new(published);
             while self.ring.len() >= self.shared.ring.len()
-                || self.ring.front().is_some_and(|oldest| {
-                    oldest.last.0 < last.0 - self.ring_revisions
-                        || oldest.edits_total + RING_EDITS_MAX < self.edits_total
-                })
+                || self.ring.front().is_some_and(|it| it.last.0 < last.0 - self.ring_revisions)
             {
                 self.retire_oldest();
             }
-            self.ring.push_back(WeakTree::of(&published, self.edits_total));
+            self.ring.push_back(WeakTree::of(&published));
             self.shared.cell(number).write().replace(Arc::clone(&published));
             self.shared.current.store(published);
+        }
+        while self.ring[0].replaced_bytes + RING_BYTES_MAX < replaced_bytes {
+            self.retire_oldest();
         }
         self.retired.free(FREED_PER_PUBLISH + FREED_PER_EDIT * edits);
     }
@@ -264,7 +270,7 @@ impl PublishedTrees {
 
     /// Nobody reads below this revision, now or later. `None`: everything may be read.
     pub(super) fn lowest_read(&mut self) -> Option<Revision> {
-        let mut lowest = self.shared.compacted()?;
+        let mut lowest = self.shared.compacted()?.min(self.shared.kept_from().skipping(-1));
         fence(Ordering::SeqCst);
         if let Some(first) = self.retired.lowest_read() {
             lowest = lowest.min(first);
@@ -293,7 +299,7 @@ impl PublishedTrees {
     /// Puts `published` in the place of the current tree, whose number it has.
     fn replace_newest(&mut self, published: Arc<PublishedTree>) {
         self.ring.pop_back().expect("the current tree is always in the ring");
-        self.ring.push_back(WeakTree::of(&published, self.edits_total));
+        self.ring.push_back(WeakTree::of(&published));
         drop(self.shared.current.swap(Arc::clone(&published)));
         let replaced = self.shared.cell(published.number).write().replace(published);
         self.retire(replaced);
@@ -311,12 +317,12 @@ impl PublishedTrees {
 }
 
 impl WeakTree {
-    fn of(published: &Arc<PublishedTree>, edits_total: u64) -> WeakTree {
+    fn of(published: &Arc<PublishedTree>) -> WeakTree {
         WeakTree {
             number: published.number,
             first: published.first,
             last: published.last,
-            edits_total,
+            replaced_bytes: published.tree.bytes.replaced,
             published: Arc::downgrade(published),
         }
     }

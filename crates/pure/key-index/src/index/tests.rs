@@ -47,7 +47,7 @@ impl Pair {
         };
         let record = match deletes {
             true => Record::tombstone(version, key),
-            false => Record::stored(version.sub, key, fields, rng.u64(0..300)),
+            false => Record::stored(version.sub, &[key], fields, rng.u64(0..300)),
         };
         let add = if deletes { KeyIndex::delete } else { KeyIndex::put };
         let [plain, packed] = self.indexes.each_mut().map(|it| add(it, record.without_value()));
@@ -90,8 +90,8 @@ impl Pair {
         }
         self.indexes[1] = KeyIndex::small(Revision::FIRST, self.indexes[0].reader().compacted());
         let mut shown = Vec::new();
-        self.indexes[1].load_packed(loader, &mut |record, superseded| {
-            shown.push((record.version(), superseded.map(Record::version)));
+        self.indexes[1].load_packed(loader, &mut |change, superseded| {
+            shown.push((change.version, superseded.map(|it| it.version)));
         });
         assert_eq!(shown, expected);
     }
@@ -113,13 +113,8 @@ impl Pair {
         }
     }
 
-    /// Only the keys that need a slot have one, and both indexes know the same leases.
-    fn check_packing(&self) {
-        self.indexes[1].tree.scan(&KeyRange::all(), |entry| {
-            let needs_slot = !entry.is_live() || entry.newest().previous().is_some();
-            assert_eq!(matches!(entry, Entry::Slot { .. }), needs_slot);
-            ControlFlow::<()>::Continue(())
-        });
+    /// Both indexes know the same leases.
+    fn check_leases(&self) {
         let [plain, packed] = self.indexes.each_ref().map(|index| {
             let mut leased = Vec::new();
             index.scan_leased(&mut |lease, key| leased.push((lease, key.to_vec())));
@@ -173,10 +168,10 @@ fn a_packed_index_and_its_old_views_read_like_a_plain_one() {
             for forgotten in &dropped[0] {
                 pair.history.remove(&forgotten.version);
             }
-            pair.check_packing();
+            pair.check_leases();
             if round == 0 || rng.bool() {
                 pair.reload(1 << rng.u8(10..22));
-                pair.check_packing();
+                pair.check_leases();
             }
             compare(rng, &pair.views(compacted));
             pair.check_changes(rng, compacted.next());
@@ -210,31 +205,113 @@ fn trees_from_before_many_new_keys_are_freed_and_their_revisions_stay_readable()
     for main in 3..=22 {
         fields.mod_revision = Revision(main);
         for sub in 0..1000 {
-            index.put(Record::stored(sub, format!("{sub}/{main}").as_bytes(), fields, 1));
+            index.put(Record::stored(
+                sub,
+                &[format!("{sub}/{main}/").repeat(40).as_bytes()],
+                fields,
+                1,
+            ));
         }
         index.publish(Revision(main));
     }
-    let seen = [3, 12].map(|revision| {
+    let seen = [3, 21].map(|revision| {
         let view = index.reader().at(Revision(revision)).expect("it is not compacted");
         (view.counts_at_once(), view.count(&KeyRange::all()))
     });
-    assert_eq!(seen, [(false, 1001), (true, 10_001)]);
+    assert_eq!(seen, [(false, 1001), (true, 19_001)]);
 }
 
-/// A pair whose packed index has been swept without a write meanwhile. Returns the records whose slots only older trees have, and
+#[test]
+fn few_keys_with_many_versions_read_and_lose_them_like_plain_ones() {
+    let rng = &mut Rng::with_seed(1);
+    let mut pair = Pair::new();
+    let mut compacted = Revision::FIRST;
+    for round in 0..40 {
+        let mut held = Vec::new();
+        for _ in 0..rng.usize(..1500) {
+            let key = key(1 + rng.usize(..3) * rng.usize(..3));
+            let deletes = rng.u8(..100) < [0, 5, 60][round % 3];
+            pair.write(rng, &key, deletes);
+            if rng.u8(..200) == 0 {
+                held.push(pair.views(pair.revision));
+            }
+        }
+
+        compacted = Revision(rng.i64(compacted.0..=pair.revision.0));
+        held.retain(|views| views[0].held_revision() >= compacted);
+        let [mut plain, packed] = pair.compact(compacted);
+        let mut oldest_first = std::collections::BTreeMap::new();
+        for forgotten in &packed {
+            let (record, _) = pair.history.remove(&forgotten.version).expect("it is dropped once");
+            let before = oldest_first.insert(record.key().to_vec(), forgotten.version);
+            assert!(before < Some(forgotten.version));
+            plain.retain(|it| it != forgotten);
+        }
+        assert_eq!(plain, []);
+
+        held.iter().for_each(|views| compare(rng, views));
+        drop(held);
+        if round % 7 == 6 {
+            pair.reload(1 << 12);
+        }
+        for revision in (compacted.0..=pair.revision.0).step_by(7) {
+            compare(rng, &pair.views(Revision(revision)));
+        }
+        pair.check_changes(rng, compacted.next());
+    }
+}
+
+#[test]
+fn a_compaction_at_a_deletion_frees_its_packed_keys_and_keeps_its_changes() {
+    let rng = &mut Rng::with_seed(1);
+    let mut pair = Pair::new();
+    let empty_bytes = pair.indexes[1].packed_bytes();
+    for i in 0..10 * KEYS {
+        pair.write(rng, &key(i % 500), false);
+    }
+
+    let main = pair.revision.next();
+    for (sub, i) in (0..).zip(0..500) {
+        pair.indexes[1].delete(Record::tombstone(Version { main, sub }, &key(i)));
+    }
+    pair.revision = main;
+    let [_, dropped] = pair.compact(main);
+    assert!(dropped.iter().all(|it| it.is_put));
+    assert_eq!(pair.indexes[1].packed_bytes(), empty_bytes);
+
+    pair.revision = main.next();
+    assert_eq!(pair.compact(main.next())[1].len(), 500);
+}
+
+#[test]
+fn a_loader_is_full_only_if_many_changes_are_superseded() {
+    const CHANGES: usize = 200_000;
+    let fields = Record::tombstone(Version::default(), b"key").fields();
+    for (keys, is_full) in [(1, true), (251, true), (20_000, true), (CHANGES, false)] {
+        let mut loader = IndexLoader::new(CHANGES as u64);
+        for (i, main) in (0..CHANGES).zip(2..) {
+            let fields = PutFields { mod_revision: Revision(main), ..fields };
+            let record = Record::stored(0, &[&(i % keys).to_be_bytes()], fields, 1);
+            loader.add(&Summary::of(&record));
+        }
+        assert_eq!(loader.is_full(), is_full, "{keys} keys");
+    }
+}
+
+/// A pair whose plain index has been swept without a write meanwhile. Returns the records whose slots only older trees have, and
 /// a view of such a tree.
-fn swept_while_idle(rng: &mut Rng, deletes: bool) -> (Pair, Vec<Record>, [IndexView; 2]) {
+fn swept_while_idle(rng: &mut Rng) -> (Pair, Vec<Record>, [IndexView; 2]) {
     let mut pair = Pair::new();
     for i in 0..2 * KEYS {
-        pair.write(rng, &(i % KEYS).to_be_bytes(), deletes && i >= KEYS);
+        pair.write(rng, &(i % KEYS).to_be_bytes(), i >= KEYS);
     }
-    let newest = |i: usize| pair.indexes[1].tree.find(&i.to_be_bytes()).map(Entry::newest);
+    let newest = |i: usize| pair.indexes[0].tree.find(&i.to_be_bytes()).map(Entry::newest);
     let records: Vec<Record> = (0..KEYS).filter_map(newest).collect();
     pair.views(pair.revision);
     pair.write(rng, b"other", false);
     let views = pair.views(pair.revision);
     pair.write(rng, b"other", false);
-    pair.compact(views[1].revision());
+    pair.compact(views[0].revision());
     assert_eq!(kept(&records), KEYS);
     (pair, records, views)
 }
@@ -247,8 +324,8 @@ fn kept(records: &[Record]) -> usize {
 fn no_write_and_no_reader_frees_the_slots_of_a_whole_sweep() {
     let rng = &mut Rng::with_seed(1);
     // The reader leaves before its tree leaves the ring, or after it.
-    for (deletes, read_until) in [(false, 0), (false, 50), (true, 0), (true, 50)] {
-        let (mut pair, records, views) = swept_while_idle(rng, deletes);
+    for read_until in [0, 50] {
+        let (mut pair, records, views) = swept_while_idle(rng);
         let mut views = Some(views);
         for write in 0..200 {
             let before = kept(&records);

@@ -7,29 +7,70 @@ use std::ops::ControlFlow;
 
 use triomphe::Arc;
 
+use super::Forgotten;
 use super::entry::Entry;
-use super::inner::{Inner, Node};
+use super::inner::{Inner, Node, Removal};
 use super::leaf::{Leaf, ScanStop, Split};
-use crate::record::Record;
-use crate::types::{KeyRange, RangeEnd};
+use super::rows::Row;
+use super::versions::DroppedVersions;
+use crate::record::{Record, Summary};
+use crate::types::{KeyRange, RangeEnd, Revision};
 
 /// A tree, or a snapshot of one.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     root: Arc<Inner>,
     /// The kind of its leaves.
-    is_packed: bool,
+    pub(super) is_packed: bool,
+    pub(super) bytes: TreeBytes,
+}
+
+/// The memory of a tree, which its edits keep up to date.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TreeBytes {
+    /// Of its packed leaves and their chunks.
+    pub(super) packed: usize,
+    /// Of all that edits have replaced while an older tree had it.
+    pub(super) replaced: u64,
+}
+
+impl TreeBytes {
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.packed += bytes;
+    }
+
+    pub(super) fn remove(&mut self, bytes: usize, is_shared: bool) {
+        self.packed -= bytes;
+        self.replaced += if is_shared { bytes as u64 } else { 0 };
+    }
+
+    /// Copies a node if an older tree has it.
+    pub(super) fn edit<'a, N: Clone>(&mut self, node: &'a mut Arc<N>) -> &'a mut N {
+        self.replaced += if node.is_unique() { 0 } else { size_of::<N>() as u64 };
+        Arc::make_mut(node)
+    }
+}
+
+/// A new version, in the form that the leaves of its tree keep.
+pub(super) enum Addition<'a> {
+    Record(&'a Record),
+    /// The leaf sets `superseded` to the put before it.
+    Row {
+        row: Row<'a>,
+        superseded: &'a mut Option<Forgotten>,
+    },
 }
 
 impl Tree {
     pub(super) fn new(is_packed: bool) -> Tree {
-        Tree { root: Arc::new(Inner::empty(is_packed)), is_packed }
+        let bytes = TreeBytes { packed: Leaf::empty(is_packed).packed_bytes(), replaced: 0 };
+        Tree { root: Arc::new(Inner::empty(is_packed)), is_packed, bytes }
     }
 
     /// A tree of packed leaves, which are in ascending order.
-    pub(super) fn packed(leaves: Vec<Split<Leaf>>) -> Tree {
+    pub(super) fn packed(leaves: Vec<Split<Leaf>>, bytes: TreeBytes) -> Tree {
         Inner::above_all(leaves)
-            .map_or_else(|| Tree::new(true), |root| Tree { root, is_packed: true })
+            .map_or_else(|| Tree::new(true), |root| Tree { root, is_packed: true, bytes })
     }
 
     pub(super) fn into_root(self) -> Node {
@@ -73,23 +114,47 @@ impl Tree {
         }
     }
 
-    /// Makes `record` the newest version of its key, which may be new.
-    pub(super) fn set(&mut self, record: Record) {
-        if let Some(split) = Inner::set(&mut self.root, record) {
+    /// Makes `record` the newest version of its key in a plain tree.
+    pub(super) fn set(&mut self, record: &Record) {
+        self.add(record.key(), Addition::Record(record));
+    }
+
+    /// The same in a packed tree. Returns the put that it supersedes.
+    pub(super) fn add_packed(&mut self, change: &Summary<'_>) -> Option<Forgotten> {
+        let mut buffer = Default::default();
+        let mut superseded = None;
+        let row = Row::of(change, &mut buffer);
+
+        self.add(change.key, Addition::Row { row, superseded: &mut superseded });
+        superseded
+    }
+
+    fn add(&mut self, key: &[u8], new: Addition<'_>) {
+        if let Some(split) = Inner::add(&mut self.root, key, new, &mut self.bytes) {
             self.root = Arc::new(Inner::above(Arc::clone(&self.root), split));
         }
     }
 
-    /// Drops the slots that are not needed any more, in the leaf of `key`.
-    pub(super) fn pack(&mut self, key: &[u8]) {
-        Inner::pack(&mut self.root, key);
+    /// A sweep of a packed tree finds nothing below this revision.
+    pub(super) fn garbage_from(&self) -> Revision {
+        self.root.garbage_from()
+    }
+
+    /// Sweeps the packed leaf with the oldest garbage.
+    pub(super) fn sweep(&mut self, lowest_read: Revision, dropped: &mut DroppedVersions) {
+        self.shrink(Removal::Garbage { lowest_read, dropped });
     }
 
     /// Removes the slot of a key that is not live.
     pub(super) fn remove(&mut self, key: &[u8]) {
-        Inner::remove(&mut self.root, key);
+        self.shrink(Removal::Slot(key));
+    }
+
+    fn shrink(&mut self, removal: Removal<'_>) {
+        Inner::remove(&mut self.root, removal, &mut self.bytes);
         if self.root.len() == 0 {
-            *self = Tree::new(self.is_packed);
+            self.root = Arc::new(Inner::empty(self.is_packed));
+            self.bytes.add(Leaf::empty(self.is_packed).packed_bytes());
         }
         while let Some(only) = self.root.only_inner() {
             self.root = Arc::clone(only);
@@ -100,6 +165,7 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::PutFields;
     use crate::types::Version;
 
     const KEYS: usize = 6000;
@@ -108,9 +174,26 @@ mod tests {
         format!("/registry/{}/{i:07}", ["pods", "nodes", "leases"][i % 3]).into_bytes()
     }
 
+    /// A put has revision 2, and a deletion revision 4.
     fn insert(tree: &mut Tree, i: usize, live: bool) {
-        let deletion = Record::tombstone(Version::default(), &key(i));
-        tree.set(if live { Record::stored(0, &key(i), deletion.fields(), 1) } else { deletion });
+        let deletion = Record::tombstone(Version::first_of(Revision(4)), &key(i));
+        let fields = PutFields { mod_revision: Revision(2), ..deletion.fields() };
+        let record = if live { Record::stored(0, &[&key(i)], fields, 1) } else { deletion };
+        if tree.is_packed {
+            tree.add_packed(&Summary::of(&record));
+        } else {
+            tree.set(&record);
+        }
+    }
+
+    /// A packed tree loses all deleted keys at once.
+    fn remove(tree: &mut Tree, i: usize) {
+        if !tree.is_packed {
+            return tree.remove(&key(i));
+        }
+        while tree.garbage_from() < Revision::MAX {
+            tree.sweep(Revision(4), &mut DroppedVersions::default());
+        }
     }
 
     fn check(tree: &Tree) -> (usize, usize, usize) {
@@ -130,26 +213,28 @@ mod tests {
         for ((grow, shrink), is_packed) in cases.flat_map(|it| [(it, false), (it, true)]) {
             let mut tree = Tree::new(is_packed);
             for (done, &i) in orders[grow].iter().enumerate() {
-                insert(&mut tree, i, i % 2 == 0);
+                insert(&mut tree, i, is_packed || i % 2 == 0);
                 if done % 1000 == 0 {
                     check(&tree);
                 }
             }
             let (height, _, slots) = check(&tree);
             assert_eq!((height, slots), (2, KEYS));
-            assert_eq!(tree.count(&KeyRange::all()), KEYS as u64 / 2);
+            assert_eq!(tree.count(&KeyRange::all()), KEYS as u64 / if is_packed { 1 } else { 2 });
             let (full, order) = (tree.clone(), &orders[shrink]);
             for (done, &i) in order.iter().enumerate() {
-                assert_eq!(tree.find(&key(i)).map(Entry::is_live), Some(i % 2 == 0));
-                if i % 2 == 0 {
+                let is_live = is_packed || i % 2 == 0;
+                assert_eq!(tree.find(&key(i)).map(Entry::is_live), Some(is_live));
+                if is_live {
                     insert(&mut tree, i, false);
                 }
-                tree.remove(&key(i));
+                remove(&mut tree, i);
                 if done % 1000 == 0 {
                     check(&tree);
                 }
             }
             assert_eq!(check(&tree), (1, 1, 0));
+            assert_eq!(tree.bytes.packed, Tree::new(is_packed).bytes.packed);
             // The snapshot has not moved.
             assert_eq!(check(&full).2, KEYS);
             insert(&mut tree, 3, true);
@@ -162,10 +247,11 @@ mod tests {
         for mut tree in [false, true].map(Tree::new) {
             let order = shuffled(2);
             for &i in &order {
-                insert(&mut tree, i, false);
+                insert(&mut tree, i, true);
             }
             for &i in &order[KEYS / 20..] {
-                tree.remove(&key(i));
+                insert(&mut tree, i, false);
+                remove(&mut tree, i);
             }
             let (_, leaves, slots) = check(&tree);
             assert_eq!(slots, KEYS / 20);

@@ -9,7 +9,9 @@ use super::entry::Visibility;
 use super::published::{Registration, Shared};
 use super::published_tree::PublishedTree;
 use crate::record::Record;
-use crate::types::{KeyRange, Revision};
+use crate::types::{KeyRange, Revision, Version};
+
+const ALL_CHANGES: u32 = u32::MAX;
 
 /// Where readers get their views. Cheap to clone, safe to share.
 #[derive(Clone)]
@@ -25,6 +27,8 @@ pub struct IndexReader {
 pub struct IndexView {
     published: Arc<PublishedTree>,
     revision: Revision,
+    /// The last change of `revision` that it shows; [`ALL_CHANGES`] for all.
+    sub: u32,
     /// Present if `published` does not cover `revision`.
     registration: Option<Arc<Registration>>,
 }
@@ -83,7 +87,7 @@ impl IndexReader {
     /// The newest published state.
     pub fn latest(&self) -> IndexView {
         let published = self.shared.current.load_full();
-        IndexView { revision: published.last, published, registration: None }
+        IndexView::new(published.last, published, None)
     }
 
     /// The state at `revision`.
@@ -104,11 +108,11 @@ impl IndexReader {
         // revision is compacted. The same holds for a registration, which must also come before its
         // tree is loaded.
         let view = match covering {
-            Some(published) => IndexView { published, revision, registration: None },
+            Some(published) => IndexView::new(revision, published, None),
             None => {
                 let registration = Some(Arc::new(Registration::new(&self.shared, revision)));
                 let published = self.shared.current.load_full();
-                IndexView { published, revision, registration }
+                IndexView::new(revision, published, registration)
             }
         };
         if self.shared.is_compacted(revision) {
@@ -137,7 +141,7 @@ impl IndexReader {
 
         Some(self.at(revision).unwrap_or_else(|_| {
             let registration = Some(Arc::new(hold.registration.at(revision)));
-            IndexView { published: self.shared.current.load_full(), revision, registration }
+            IndexView::new(revision, self.shared.current.load_full(), registration)
         }))
     }
 
@@ -149,7 +153,8 @@ impl IndexReader {
     /// The newest version of `key`: cheaper than opening a view for it.
     pub fn get_latest(&self, key: &[u8]) -> (Revision, Option<Record>) {
         let published = self.shared.current.load();
-        (published.last, get(&published, published.last, key))
+        let visibility = Visibility { last: Version::last_of(published.last), live_only: true };
+        (published.last, published.tree.find(key).and_then(|entry| entry.visible(visibility)))
     }
 
     /// The newest published revision.
@@ -161,9 +166,35 @@ impl IndexReader {
     pub fn compacted(&self) -> Option<Revision> {
         self.shared.compacted()
     }
+
+    /// No change from this revision on has been swept. It is the compacted revision, unless the
+    /// writer [keeps](super::KeyIndex::keep_from) more.
+    pub fn kept_from(&self) -> Option<Revision> {
+        Some(self.shared.compacted()?.min(self.shared.kept_from()))
+    }
 }
 
 impl IndexView {
+    fn new(
+        revision: Revision,
+        published: Arc<PublishedTree>,
+        registration: Option<Arc<Registration>>,
+    ) -> IndexView {
+        IndexView { published, revision, sub: ALL_CHANGES, registration }
+    }
+
+    /// The same without the changes of its revision that follow the one with this `sub`. The caller
+    /// holds the revision before, whose versions it may see.
+    #[must_use]
+    pub fn through(self, sub: u32) -> IndexView {
+        IndexView { sub, ..self }
+    }
+
+    /// Whether it shows all changes of its revision.
+    pub fn is_whole(&self) -> bool {
+        self.sub == ALL_CHANGES
+    }
+
     /// The revision that it shows.
     pub fn revision(&self) -> Revision {
         self.revision
@@ -176,12 +207,12 @@ impl IndexView {
 
     /// The version of `key` at this revision; `None` if the key does not exist.
     pub fn get(&self, key: &[u8]) -> Option<Record> {
-        get(&self.published, self.revision, key)
+        self.published.tree.find(key)?.visible(self.visibility())
     }
 
     /// Whether [`IndexView::count`] takes O(log n): for the last thousand revisions, or fewer if they are large.
     pub fn counts_at_once(&self) -> bool {
-        self.registration.is_none()
+        self.registration.is_none() && self.is_whole()
     }
 
     /// How many keys of `range` exist. Visits them all unless [`IndexView::counts_at_once`].
@@ -243,28 +274,16 @@ impl IndexView {
                 return ControlFlow::Break(ScanEnd::Budget(entry.key()));
             }
             *slots -= 1;
-            let mut next = entry.newest_in(&revisions);
-            while let Some(record) = next.filter(|record| revisions.contains(&record.revision())) {
-                visit(&record).map_break(|()| ScanEnd::Stopped)?;
-                next = record.previous();
-            }
-            ControlFlow::Continue(())
+            entry.scan_changes(&revisions, visit).map_break(|()| ScanEnd::Stopped)
         });
         end.unwrap_or(ScanEnd::Done)
     }
 
+    /// The live bits of a published tree are those of its last revision.
     fn visibility(&self) -> Visibility {
-        visibility(&self.published, self.revision)
+        let live_only = self.revision == self.published.last && self.is_whole();
+        Visibility { last: Version { main: self.revision, sub: self.sub }, live_only }
     }
-}
-
-fn get(published: &PublishedTree, revision: Revision, key: &[u8]) -> Option<Record> {
-    published.tree.find(key)?.visible(visibility(published, revision))
-}
-
-/// The live bits of a published tree are those of its last revision.
-fn visibility(published: &PublishedTree, revision: Revision) -> Visibility {
-    Visibility { revision, live_only: revision == published.last }
 }
 
 #[cfg(test)]

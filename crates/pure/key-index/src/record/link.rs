@@ -9,7 +9,7 @@ use std::ops::Deref;
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
 use super::Record;
-use crate::types::Revision;
+use crate::types::Version;
 
 /// A reader locks so many links of a chain together, from new to old. The writer locks only one.
 const LOCKED_LINKS_MAX: u32 = 16;
@@ -29,22 +29,22 @@ impl Link {
         self.0.read().clone()
     }
 
-    /// The newest version of its chain that is not newer than `revision`, deletions included.
+    /// The newest version of its chain that is not newer than `last`, deletions included.
     #[inline]
-    pub(crate) fn get_at(&self, revision: Revision) -> Option<Record> {
+    pub(crate) fn get_at(&self, last: Version) -> Option<Record> {
         let mut record = self.get()?;
-        while record.revision() > revision {
-            record = record.link().follow(revision, LOCKED_LINKS_MAX)?;
+        while record.version() > last {
+            record = record.link().follow(last, LOCKED_LINKS_MAX)?;
         }
         Some(record)
     }
 
-    /// Goes up to so many links towards `revision`. Their locks keep the records on the way, so
+    /// Goes up to so many links towards `last`. Their locks keep the records on the way, so
     /// only the last one is counted.
-    fn follow(&self, revision: Revision, links_max: u32) -> Option<Record> {
+    fn follow(&self, last: Version, links_max: u32) -> Option<Record> {
         match self.0.read().as_ref()? {
-            newer if newer.revision() > revision && links_max > 1 => {
-                newer.link().follow(revision, links_max - 1)
+            newer if newer.version() > last && links_max > 1 => {
+                newer.link().follow(last, links_max - 1)
             }
             record => Some(record.clone()),
         }

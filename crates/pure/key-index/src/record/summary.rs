@@ -49,8 +49,8 @@ impl<'a> Summary<'a> {
 }
 
 impl Record {
-    /// A put of which only the engine has the value.
-    pub(crate) fn stored(sub: u32, key: &[u8], fields: PutFields, value_bytes: u64) -> Record {
+    /// A put of which only the engine has the value. Its key consists of these parts.
+    pub(crate) fn stored(sub: u32, key: &[&[u8]], fields: PutFields, value_bytes: u64) -> Record {
         let bytes = wire::encode(key, fields, &wire::Value::Length(value_bytes));
         Record::from_parts(Version { main: fields.mod_revision, sub }, RecordKind::Stored, &bytes)
     }

@@ -13,7 +13,7 @@
 use super::PutFields;
 use crate::types::{LeaseId, Revision};
 
-pub(super) const ZERO: PutFields = PutFields {
+pub(crate) const ZERO: PutFields = PutFields {
     create_revision: Revision(0),
     mod_revision: Revision(0),
     version: 0,
@@ -37,11 +37,16 @@ pub const VARINT: u8 = 0;
 /// The wire type of bytes and messages.
 pub const LENGTH_DELIMITED: u8 = 2;
 
-/// A put in canonical form.
-pub(super) fn encode(key: &[u8], fields: PutFields, value: &Value<'_>) -> Vec<u8> {
+/// A put in canonical form. Its key consists of these parts.
+pub(super) fn encode(key: &[&[u8]], fields: PutFields, value: &Value<'_>) -> Vec<u8> {
+    let key_bytes: usize = key.iter().map(|part| part.len()).sum();
     let value_bytes = if let Value::Bytes(value) = value { value.len() } else { 0 };
-    let mut bytes = Vec::with_capacity(key.len() + value_bytes + 48);
-    bytes_field(&mut bytes, 1, key);
+    let mut bytes = Vec::with_capacity(key_bytes + value_bytes + 48);
+    if key_bytes > 0 {
+        bytes.push(1 << 3 | LENGTH_DELIMITED);
+        write_varint(key_bytes as u64, |byte| bytes.push(byte));
+        key.iter().for_each(|part| bytes.extend_from_slice(part));
+    }
     int_field(&mut bytes, 2, fields.create_revision.0);
     int_field(&mut bytes, 3, fields.mod_revision.0);
     int_field(&mut bytes, 4, fields.version);
@@ -51,6 +56,15 @@ pub(super) fn encode(key: &[u8], fields: PutFields, value: &Value<'_>) -> Vec<u8
     }
     int_field(&mut bytes, 6, fields.lease.0);
     bytes
+}
+
+/// The size of a record with its value.
+pub(crate) fn encoded_bytes(key_bytes: u64, fields: PutFields, value_bytes: u64) -> u64 {
+    let numbers = [fields.create_revision.0, fields.mod_revision.0, fields.version, fields.lease.0];
+    let numbers = numbers.map(i64::cast_unsigned).into_iter().chain([key_bytes, value_bytes]);
+    let field_bytes = |number: u64| number.checked_ilog2().map_or(0, |bit| 2 + bit / 7);
+
+    u64::from(numbers.map(field_bytes).sum::<u32>()) + key_bytes + value_bytes
 }
 
 /// `None` unless `bytes` is in canonical form: known fields only, ascending, each at most once,

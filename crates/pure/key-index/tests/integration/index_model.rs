@@ -302,7 +302,7 @@ impl Run {
             let lowest = self.model.compacted.unwrap_or(Revision(0));
             for revision in [Revision::MAX, self.written, self.model.published, lowest] {
                 let mut seen = Vec::new();
-                self.index.scan_at(&range, revision, &mut |record| {
+                self.index.scan_at(&range, Version::last_of(revision), &mut |record| {
                     seen.push((record.key().to_vec(), record.version()));
                     ControlFlow::Continue(())
                 });
@@ -312,7 +312,7 @@ impl Run {
         for i in 0..KEYS_READ {
             let newest = self.index.newest(&key(i)).map(|record| record.version());
             prop_assert_eq!(newest, self.model.get(&key(i), Revision::MAX));
-            let at = self.index.get_at(&key(i), self.model.published);
+            let at = self.index.get_at(&key(i), Version::last_of(self.model.published));
             let expected = self.model.get(&key(i), self.model.published);
             prop_assert_eq!(at.map(|record| record.version()), expected);
             let (revision, latest) = self.index.reader().get_latest(&key(i));

@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use state::command::Operation;
-use state::keyspace::Keyspace;
 use state::lease::Leases;
 use state::tenant::{Deletion, Tenant, TenantChanges};
 use state::{ClusterTime, KeyspaceId, LogIndex, Revision, State};
 use watch::WatchHub;
 
-use super::{Applier, ApplierOutputs, inform_watchers};
+use super::{Applier, ApplierOutputs, watchers};
 use crate::lessor::{KeepAlive, Lessor};
 use crate::limits::{OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS};
 use crate::messages::{ApplierOutput, DeletedTenants};
@@ -56,6 +55,10 @@ impl Tenants {
         self.hubs.entry(id).or_insert_with(|| WatchHub::new(revision))
     }
 
+    pub(super) fn existing_hub(&mut self, id: KeyspaceId) -> Option<&mut WatchHub> {
+        self.hubs.get_mut(&id)
+    }
+
     /// The lessor of a tenant, which leads like that of `default`. The tenant is visited in this turn.
     pub(super) fn lessor(&mut self, id: KeyspaceId, default: &Lessor) -> &mut Lessor {
         self.touched.insert(id);
@@ -97,35 +100,19 @@ impl Tenants {
         deleted: Vec<Tenant>,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        for TenantChanges { id, revision, events, deletions, has_new_permissions, alarms } in
-            changes
+        for TenantChanges { id, revision, events, unlisted, has_new_permissions, alarms } in changes
         {
             self.touched.insert(id);
             if let Some(alarms) = alarms {
                 outputs.emit(ApplierOutput::AlarmsChanged(alarms));
             }
             let Some(hub) = self.hubs.get_mut(&id) else { continue };
-            let keyspace = state.keyspace(id);
-            let lagging = match (events, keyspace) {
-                (Some(events), _) if deletions.is_empty() => {
-                    inform_watchers(
-                        hub,
-                        revision,
-                        keyspace.and_then(Keyspace::compacted),
-                        events,
-                        outputs,
-                    );
-                    Vec::new()
+            if let (Some(events), Some(keyspace)) = (events, state.keyspace(id)) {
+                watchers::inform(hub, keyspace, events, unlisted, outputs);
+            } else {
+                for (stream, input) in hub.replaced(revision) {
+                    outputs.mark_lagging(stream, input);
                 }
-                (Some(events), Some(keyspace)) => {
-                    hub.publish_without_deletions(revision, &events, |range| {
-                        deletions.iter().any(|deletion| deletion.affects(keyspace, range))
-                    })
-                }
-                _ => hub.replaced(revision),
-            };
-            for (stream, input) in lagging {
-                outputs.mark_lagging(stream, input);
             }
             if has_new_permissions {
                 outputs.emit(ApplierOutput::PermissionsChanged(id));

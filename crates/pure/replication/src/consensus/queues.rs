@@ -12,7 +12,8 @@ use state::mutants::{self, Mutant};
 
 use crate::limits;
 
-use super::Consensus;
+use super::startup::open::BACKLOG_BYTES_MAX;
+use super::{Config, Consensus};
 
 /// Bytes of entries in the log that are not applied yet. Above it commands wait, so that a slow engine
 /// does not fill the memory.
@@ -65,6 +66,15 @@ pub struct Queues {
     pub writes: usize,
 }
 
+impl Config {
+    /// Bounds the entries that wait in memory for a slow disk or applier. A follower takes more than
+    /// a leader adds.
+    pub fn fit_queues(&mut self, waiting_bytes: u64) {
+        self.backlog_bytes_max = BACKLOG_BYTES_MAX.min(waiting_bytes);
+        self.queues.unapplied_bytes = UNAPPLIED_BYTES_MAX.min(waiting_bytes / 2);
+    }
+}
+
 impl Consensus {
     pub fn queues(&self) -> Queues {
         Queues {
@@ -84,6 +94,11 @@ impl Consensus {
     /// Whether everything that is not committed was proposed by this leader.
     pub fn has_committed_as_leader(&self) -> bool {
         self.status().is_leader && self.raw.raft.commit_to_current_term()
+    }
+
+    /// See [`Config::fit_queues`].
+    pub fn fit_queues(&mut self, waiting_bytes: u64) {
+        self.config.fit_queues(waiting_bytes);
     }
 
     /// Whether more entries wait for the disk or the applier than this member should hold.

@@ -285,6 +285,16 @@ pub fn peek(bytes: &[u8]) -> Option<Frame> {
     Some(Frame { number, synced_through, bytes: len, says_oldest, has_snapshot })
 }
 
+/// The length of the record whose frame is at the start of `bytes`, unless it has another `number`.
+/// The rest of it may be missing.
+pub(super) fn announced_bytes(bytes: &[u8], number: Option<u64>) -> Option<usize> {
+    let mut frame = bytes.get(..FRAME_BYTES)?;
+    let len = frame.get_u32_le();
+    frame.advance(4);
+    (len <= RECORD_BYTES_MAX && number.is_none_or(|it| it == frame.get_u64_le()))
+        .then_some(len as usize)
+}
+
 /// Reads the payload of a record whose frame has been checked.
 ///
 /// # Errors

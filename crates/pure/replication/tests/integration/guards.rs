@@ -24,6 +24,7 @@ use replication::messages::{
 use replication::peer::{ForwardedCommand, ForwardedCommands, PeerMessage, ToConsensus};
 use replication::roster::Handshake;
 use replication::wal::LogRange;
+use replication::wal::{RangeReader, SegmentPart, SegmentSource as _};
 use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, LeaseRenew, Operation};
@@ -628,8 +629,24 @@ fn old_entries_are_read_from_disk_for_a_member_that_is_behind() {
     behind.index = 3;
     member.receive(&behind);
     let range = member.fetches.pop().expect("memory does not reach back so far");
-    let read = |segment| replication::wal::SegmentSource::read(&member.disk, segment);
-    let entries = replication::wal::read_range(&range, read).unwrap();
+    let read = |part: SegmentPart| member.disk.read(part.segment).map(|whole| part.of(&whole));
+    let entries = RangeReader::new(1 << 20).read(&range, read).unwrap();
+    for part_bytes in [1, 21, 50, 333] {
+        let mut reader = RangeReader::new(part_bytes);
+        let mut lows: Vec<u64> = (range.low..range.high).collect();
+        // Each read continues the one before, and the last ones go back.
+        lows.extend([range.low + 1, range.low]);
+
+        for low in lows {
+            let one = replication::wal::LogRange { low, bytes_max: 1, ..range.clone() };
+            let found = reader.read(&one, read).unwrap();
+            assert_eq!(
+                found[0],
+                entries[(low - range.low) as usize],
+                "{low} in parts of {part_bytes}"
+            );
+        }
+    }
     assert_eq!(entries.len() as u64, range.high - range.low);
     member.take(ConsensusInput::Fetched { low: range.low, entries });
     let sent = member.sent(MessageType::MsgAppend);

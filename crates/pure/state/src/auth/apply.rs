@@ -128,7 +128,7 @@ impl Keyspace {
             return Err(Refusal::InvalidAuthManagement);
         }
         self.user(name)?;
-        Arc::make_mut(&mut self.auth_mut().users).remove(name);
+        self.auth_mut().users.remove(name);
         self.delete_row(Table::User, Bytes::copy_from_slice(name.as_bytes()));
         self.remove_tokens(Some(name));
         Ok(Changed::Yes)
@@ -186,14 +186,10 @@ impl Keyspace {
         }
         self.role(name)?;
         let auth = self.auth_mut();
-        Arc::make_mut(&mut auth.roles).remove(name);
-        let holds = |user: &User| user.row.roles.iter().any(|role| role == name);
-        let holders = auth.users.iter().filter(|(_, user)| holds(user));
-        let holders: Vec<_> =
-            holders.map(|(user, held)| (user.clone(), held.row.clone())).collect();
-        for (user, mut row) in holders {
+        auth.roles.remove(name);
+        for (user, mut row) in auth.holders(name) {
             row.roles.retain(|role| role != name);
-            self.write_user(user, row);
+            self.write_user(user.to_string(), row);
         }
         self.delete_row(Table::Role, Bytes::copy_from_slice(name.as_bytes()));
         Ok(Changed::Yes)
@@ -282,7 +278,7 @@ impl Keyspace {
     fn write_user(&mut self, name: String, row: UserRow) {
         let key = Bytes::copy_from_slice(name.as_bytes());
         self.set_row(Table::User, key, Bytes::from(row.encode_to_vec()));
-        self.auth_mut().set_user(name, row);
+        self.auth_mut().set_user(&name, row);
     }
 
     fn write_role(&mut self, name: &str, row: RoleRow) {

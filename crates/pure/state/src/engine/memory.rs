@@ -76,6 +76,11 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    /// A crash loses everything.
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.commit(batch)
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         Arc::clone(&self.now) as Arc<dyn EngineView>
     }

@@ -12,7 +12,7 @@ use crate::alarms;
 use crate::auth::{Auth, RoleRow, Token, UserRow};
 use crate::catalog::Catalog;
 use crate::digest::LastChanges;
-use crate::engine::{EngineError, EngineView, StoredChange};
+use crate::engine::{EngineError, EngineView, Forgotten, StoredChange};
 use crate::format_level::FormatLevel;
 use crate::gaps::Gaps;
 use crate::lease::{LeaseRow, Leases};
@@ -20,7 +20,7 @@ use crate::members::Member;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::hash::HashWriter;
 use crate::mvcc::index::{IndexLoader, KeyIndex};
-use crate::mvcc::record::RecordKind;
+use crate::mvcc::record::Summary;
 use crate::recovery::Recoveries;
 use crate::repair::Repairs;
 use crate::schema::{Table, meta};
@@ -56,6 +56,7 @@ impl Keyspace {
         };
         let cluster = Arc::clone(cluster);
         Ok(Keyspace {
+            id,
             reader: Reader::new(id, index.reader(), Arc::clone(&published), cluster, is_resident),
             index,
             hashes: HashWriter::default(),
@@ -77,6 +78,7 @@ impl Keyspace {
             usage: (!id.is_default()).then(Usage::default),
             last_changes: LastChanges::all_at(entry.index),
             events: Vec::new(),
+            unlisted: None,
             totals: Totals::default(),
         })
     }
@@ -100,16 +102,12 @@ impl Keyspace {
             }
         };
         if !self.is_resident && self.index.is_new() {
-            let mut loader = IndexLoader::default();
+            let mut loader = Some(IndexLoader::new(view.content_size().history.entries));
             view.scan_summaries(from, until, &mut |change, crc| {
                 reach(&mut self.hashes, change.version.main, change.is_put);
-                self.hashes.add_summary(change, crc);
-                if let Some(usage) = &mut self.usage {
-                    usage.add_change(change.wire_bytes);
-                }
-                loader.add(change);
+                self.load_summary(change, crc, &mut loader);
             })?;
-            self.load_packed(loader);
+            loader.into_iter().for_each(|loader| self.load_packed(loader));
         } else {
             view.scan_changes(from, until, &mut |change| {
                 reach(&mut self.hashes, change.record.revision(), change.record.is_put());
@@ -124,34 +122,43 @@ impl Keyspace {
         Ok(newest)
     }
 
+    /// Adds a change to the loader, and after that is full to the index.
+    fn load_summary(&mut self, change: &Summary<'_>, crc: u32, loader: &mut Option<IndexLoader>) {
+        if let Some(full) = loader.take_if(|loader| loader.is_full()) {
+            self.load_packed(full);
+        }
+
+        self.hashes.add_summary(change, crc);
+        if let Some(usage) = &mut self.usage {
+            usage.add_change(change.wire_bytes);
+        }
+
+        match loader {
+            Some(loader) => loader.add(change),
+            None => {
+                let superseded = self.index.load_change(change);
+                note_garbage(&mut self.hashes, &mut self.usage, change.into(), superseded);
+            }
+        }
+    }
+
     /// Builds the index. Only that shows which change has superseded which.
     fn load_packed(&mut self, loader: IndexLoader) {
-        self.index.load_packed(loader, &mut |record, superseded| {
-            if let Some(put) = superseded {
-                self.hashes.supersede(put.version(), record.version());
-            }
-            if let Some(usage) = &mut self.usage {
-                usage.add_garbage(record, superseded);
-            }
+        self.index.load_packed(loader, &mut |change, superseded| {
+            note_garbage(&mut self.hashes, &mut self.usage, change, superseded);
         });
     }
 
     /// Adds a stored change to the index, the hashes and the usage.
     pub(crate) fn load_change(&mut self, change: StoredChange<'_>) {
-        let record = change.record;
-        if let Some(usage) = &mut self.usage {
-            usage.add(record, self.index.newest(record.key()).as_ref());
+        match change.record.is_put() {
+            true => self.index_change(change),
+            // A copy: a record belongs to one index, and an older state on the same engine may
+            // still have this one.
+            false => {
+                self.index_change(StoredChange { record: &change.record.without_value(), ..change })
+            }
         }
-        let superseded = if !record.is_put() {
-            // A copy: a record belongs to one index, and an older state on the same engine may still have
-            // this one.
-            self.index.delete(record.without_value())
-        } else if self.is_resident || record.kind() == RecordKind::Stored {
-            self.index.put(record.clone())
-        } else {
-            self.index.put(record.without_value())
-        };
-        self.hashes.add(change, superseded);
     }
 
     /// Loaded changes may be compacted, and not swept yet.
@@ -169,6 +176,20 @@ impl Keyspace {
             return;
         }
         self.index.scan_leased(&mut |lease, key| self.leases.attach(lease, key));
+    }
+}
+
+fn note_garbage(
+    hashes: &mut HashWriter,
+    usage: &mut Option<Usage>,
+    change: Forgotten,
+    superseded: Option<Forgotten>,
+) {
+    if let Some(put) = superseded {
+        hashes.supersede(put.version, change.version);
+    }
+    if let Some(usage) = usage {
+        usage.add_garbage(change, superseded);
     }
 }
 

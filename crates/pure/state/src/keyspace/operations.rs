@@ -16,7 +16,7 @@ use crate::lease::{self, LeaseRow};
 use crate::limits::LEASE_TTL_MAX_S;
 use crate::members::{self, Member};
 use crate::mutants::{self, Mutant};
-use crate::mvcc::write::Change;
+use crate::mvcc::write::{Change, Steps};
 use crate::outcome::{AlarmMember, AlarmType, CommandResult, Outcome, Refusal};
 use crate::schema::{Table, meta};
 use crate::types::{LeaseId, MemberId, Revision, Term};
@@ -39,28 +39,31 @@ impl Keyspace {
         &mut self,
         term: Term,
         operation: Operation,
+        steps: &mut Steps<'_>,
     ) -> Result<CommandResult, EngineError> {
         Ok(match operation {
             Operation::Put(put) => match self.check_put(&put) {
                 Err(refusal) => Err(refusal),
                 Ok(()) => {
-                    let outcome = self.change(|keyspace, change| keyspace.put(change, &put))?;
+                    let outcome =
+                        self.change(steps, |keyspace, change| keyspace.put(change, &put))?;
                     Ok(Outcome::Put(outcome))
                 }
             },
             Operation::DeleteRange(delete) => {
                 let outcome =
-                    self.change(|keyspace, change| Ok(keyspace.delete_range(change, &delete)))?;
+                    self.change(steps, |keyspace, change| keyspace.delete_range(change, &delete))?;
                 Ok(Outcome::DeleteRange(outcome))
             }
             Operation::Txn(txn) => {
-                self.change(|keyspace, change| keyspace.txn(change, &txn))?.map(Outcome::Txn)
+                self.change(steps, |keyspace, change| keyspace.txn(change, &txn))?.map(Outcome::Txn)
             }
             Operation::Replay(replay) => match self.check_replayed(replay.revision) {
                 Err(refusal) => Err(refusal),
                 Ok(()) => {
                     let txn = replay.txn.expect("decoding refuses a replay without a change");
-                    self.change(|keyspace, change| keyspace.txn(change, &txn))?.map(Outcome::Txn)
+                    self.change(steps, |keyspace, change| keyspace.txn(change, &txn))?
+                        .map(Outcome::Txn)
                 }
             },
             Operation::Range(_) => Ok(Outcome::Done),
@@ -71,8 +74,8 @@ impl Keyspace {
             | Operation::DeleteStep(_) => Err(Refusal::PermissionDenied),
             Operation::Compact(compact) => self.apply_compact(&compact),
             Operation::LeaseGrant(grant) => self.apply_grant(&grant),
-            Operation::LeaseRevoke(revoke) => self.apply_revoke(LeaseId(revoke.id))?,
-            Operation::LeaseExpire(expire) => self.apply_expire(term, &expire)?,
+            Operation::LeaseRevoke(revoke) => self.apply_revoke(LeaseId(revoke.id), steps)?,
+            Operation::LeaseExpire(expire) => self.apply_expire(term, &expire, steps)?,
             Operation::LeaseRenew(renew) => self.apply_renew(&renew),
             Operation::Alarm(alarm) => self.apply_alarm(&alarm),
             Operation::Publish(publish) => self.apply_publish(publish),
@@ -94,16 +97,18 @@ impl Keyspace {
     /// Runs one operation that may change keys, all at the next revision.
     fn change<T>(
         &mut self,
-        run: impl FnOnce(&mut Keyspace, &mut Change) -> Result<T, EngineError>,
+        steps: &mut Steps<'_>,
+        run: impl FnOnce(&mut Keyspace, &mut Change<'_, '_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let mut change = Change { main: self.revision.next(), earlier: 0, events: Vec::new() };
+        let events_before = self.events.len();
+        let mut change = Change::new(self.revision.next(), steps);
         let outcome = run(self, &mut change)?;
-        if !change.events.is_empty() {
-            self.revision = change.main;
-            if mutants::is(Mutant::EventsTwice) {
-                self.events.extend(change.events.iter().cloned());
-            }
-            self.events.append(&mut change.events);
+
+        self.write_step(&mut change)?;
+        self.revision = change.revision();
+        self.leave_unread(change.reads);
+        if mutants::is(Mutant::EventsTwice) {
+            self.events.extend_from_within(events_before..);
         }
         Ok(outcome)
     }
@@ -146,13 +151,16 @@ impl Keyspace {
         self.set_row(Table::Lease, lease::row_key(id), Bytes::from(row.encode_to_vec()));
     }
 
-    fn apply_revoke(&mut self, id: LeaseId) -> Result<CommandResult, EngineError> {
+    fn apply_revoke(
+        &mut self,
+        id: LeaseId,
+        steps: &mut Steps<'_>,
+    ) -> Result<CommandResult, EngineError> {
         let Some(lease) = self.leases.remove(id) else { return Ok(Err(Refusal::LeaseNotFound)) };
         self.last_changes.leases = self.entry.index;
         self.delete_row(Table::Lease, lease::row_key(id));
-        self.change(|keyspace, change| {
-            keyspace.delete_keys(change, lease.keys.into_iter());
-            Ok(())
+        self.change(steps, |keyspace, change| {
+            keyspace.delete_keys(change, lease.keys.into_iter())
         })?;
         Ok(Ok(Outcome::LeaseRevoke))
     }
@@ -162,6 +170,7 @@ impl Keyspace {
         &mut self,
         term: Term,
         expire: &LeaseExpire,
+        steps: &mut Steps<'_>,
     ) -> Result<CommandResult, EngineError> {
         if expire.term != term.0 && !mutants::is(Mutant::ExpiryWithoutTerm) {
             return Ok(Err(Refusal::StaleTerm));
@@ -169,7 +178,7 @@ impl Keyspace {
         for id in expire.ids.iter().copied().map(LeaseId) {
             if self.leases.get(id).is_some_and(|lease| lease.deadline <= self.time) {
                 // Revoking fails only if there is no such lease.
-                let _ = self.apply_revoke(id)?;
+                let _ = self.apply_revoke(id, steps)?;
             }
         }
         Ok(Ok(Outcome::Done))

@@ -261,7 +261,7 @@ fn directed(query: &Range, order: Ordering) -> Ordering {
 }
 
 /// A record with its value is shared with the engine. Other records are copies of their key.
-fn memory_bytes(record: &Record, query: &Range) -> u64 {
+pub(crate) fn memory_bytes(record: &Record, query: &Range) -> u64 {
     let is_shared = record.kind() == RecordKind::Resident && !query.keys_only;
     if is_shared { KV_BYTES } else { 2 * KV_BYTES + record.key().len() as u64 }
 }

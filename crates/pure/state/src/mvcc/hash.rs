@@ -24,9 +24,11 @@ use crate::view::{ReadBudget, Reader};
 
 mod checksum;
 mod chunks;
+mod distance;
 mod pass;
 mod sorted_runs;
 mod sums;
+mod superseded;
 mod writer;
 
 pub use checksum::Checksum;

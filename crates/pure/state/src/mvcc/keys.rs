@@ -59,11 +59,11 @@ impl Keys for ReadView {
     }
 
     fn count(&self, range: &KeyRange) -> u64 {
-        if self.is_count_too_long() { 0 } else { self.index().count(range) }
+        self.count_with(|| self.index().count(range))
     }
 
     fn count_page(&self, range: &KeyRange) -> u64 {
-        if self.is_count_too_long() { 0 } else { self.pages().count(self.index(), range) }
+        self.count_with(|| self.pages().count(self.index(), range))
     }
 
     fn scan(&self, range: &KeyRange, visit: &mut dyn FnMut(Record) -> ControlFlow<()>) {
@@ -121,6 +121,10 @@ impl Keys for ReadView {
 }
 
 impl ReadView {
+    fn count_with(&self, count: impl FnOnce() -> u64) -> u64 {
+        self.known_count.unwrap_or_else(|| if self.is_count_too_long() { 0 } else { count() })
+    }
+
     /// Interrupts a read with a small budget that would count by visiting every key.
     fn is_count_too_long(&self) -> bool {
         let is_small = self.budget().is_some_and(ReadBudget::is_memory_only);

@@ -1,39 +1,76 @@
 //! The changes of one operation, all at one revision.
 //!
-//! A [`Change`] collects the events of an operation. The revision of the store increases only if it has
-//! any.
+//! The revision of the store increases only if the operation changes a key.
+//!
+//! A command of a few bytes can delete a million keys, so no list may grow with them. Above
+//! [`Bounds::listed_deletions`], the deletions of an entry have no events, and go to the engine in
+//! [steps](crate::engine::steps).
+
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use crate::command::{DeleteRange, Put};
-use crate::engine::{EngineError, StoredChange};
+use crate::engine::{Engine, EngineBatch, EngineError, StoredChange, Write};
 use crate::keyspace::Keyspace;
+use crate::limits::{Bounds, counted_changes};
 use crate::mvcc::record::{PutFields, Record};
-use crate::outcome::{DeleteOutcome, Event, PutOutcome};
+use crate::outcome::{DeleteOutcome, Event, PutOutcome, UnlistedKeys};
 use crate::types::{KeyRange, LeaseId, Revision, Version};
+use crate::unread::Reads;
 
-use std::ops::ControlFlow;
+/// The keys that a deletion finds in the index at a time.
+const VICTIMS_PER_SCAN: u32 = 256;
 
-/// One operation that may change keys.
-pub(crate) struct Change {
-    /// The revision of its changes, if there are any.
-    pub(crate) main: Revision,
-    /// The changes that earlier steps of a [`Deletion`](crate::tenant::Deletion) have made at this revision.
-    pub(crate) earlier: u32,
-    /// The events in order. With the earlier changes, their count is the sub-revision of the next one.
-    pub(crate) events: Vec<Event>,
+/// Where the entry being applied writes its steps.
+pub(crate) struct Steps<'a> {
+    pub(crate) engine: &'a mut dyn Engine,
+    pub(crate) bounds: Bounds,
+    /// The deletions of the entry so far, in all keyspaces.
+    pub(crate) deletions: &'a mut u64,
 }
 
-impl Change {
-    /// The revision in the header of a read in the middle of the operation.
-    pub(crate) fn revision(&self) -> Revision {
-        if self.events.is_empty() { Revision(self.main.0 - 1) } else { self.main }
+impl Steps<'_> {
+    fn is_large(&self) -> bool {
+        *self.deletions > self.bounds.listed_deletions
+    }
+}
+
+/// One operation that may change keys.
+pub(crate) struct Change<'a, 'b> {
+    /// The revision of its changes, if there are any.
+    pub(crate) main: Revision,
+    /// The changes at that revision so far, which is the sub-revision of the next one.
+    pub(crate) count: u32,
+    /// Whether its deletions may have events.
+    pub(crate) is_listed: bool,
+    pub(crate) reads: Reads,
+    steps: &'a mut Steps<'b>,
+    /// Its deletions since the last step.
+    unwritten: u64,
+}
+
+impl<'a, 'b> Change<'a, 'b> {
+    pub(crate) fn new(main: Revision, steps: &'a mut Steps<'b>) -> Change<'a, 'b> {
+        Change { main, count: 0, is_listed: true, reads: Reads::default(), steps, unwritten: 0 }
     }
 
-    fn next(&self) -> Version {
-        let sub =
-            u32::try_from(self.events.len()).ok().and_then(|count| count.checked_add(self.earlier));
-        let sub = sub.expect("fewer than 2^32 changes at once");
+    /// The revision in the header of a read in the middle of the operation.
+    pub(crate) fn revision(&self) -> Revision {
+        self.last().main
+    }
+
+    /// The last change that such a read sees.
+    pub(crate) fn last(&self) -> Version {
+        match self.count.checked_sub(1) {
+            Some(sub) => Version { main: self.main, sub },
+            None => Version::last_of(self.main.skipping(-1)),
+        }
+    }
+
+    fn next(&mut self) -> Version {
+        let sub = self.count;
+        self.count = sub.checked_add(1).expect("fewer than 2^32 changes at once");
         Version { main: self.main, sub }
     }
 }
@@ -42,7 +79,7 @@ impl Keyspace {
     /// Sets a key. The caller has called [`Keyspace::check_put`].
     pub(crate) fn put(
         &mut self,
-        change: &mut Change,
+        change: &mut Change<'_, '_>,
         put: &Put,
     ) -> Result<PutOutcome, EngineError> {
         let before = self.index.newest(&put.key);
@@ -67,55 +104,111 @@ impl Keyspace {
         self.move_lease(&put.key, fields_before.map_or(LeaseId::NONE, |f| f.lease), lease);
         let prev_kv =
             before.as_ref().filter(|_| put.prev_kv).map(|it| self.response_kv(it.clone()));
-        self.add_version(change, record, before);
+        self.totals.put_bytes += (put.key.len() + record.value().len()) as u64;
+        self.list(record.clone(), before);
+        self.add_version(record);
         Ok(PutOutcome { revision: version.main, prev_kv })
     }
 
-    /// Deletes the keys of a range.
+    /// Deletes the keys of a range. Their previous values stay [unread](crate::unread).
     pub(crate) fn delete_range(
         &mut self,
-        change: &mut Change,
+        change: &mut Change<'_, '_>,
         delete: &DeleteRange,
-    ) -> DeleteOutcome {
-        let victims = self.live(&delete.keys());
+    ) -> Result<DeleteOutcome, EngineError> {
+        let index = change.reads.next_index();
+        let last_before = change.last();
+        let count_before = change.count;
+
         let mut prev_kvs = Vec::new();
-        if delete.prev_kv {
-            for victim in &victims {
-                prev_kvs.push(self.response_kv(victim.clone()));
-            }
+        if !delete.range_end.is_empty() {
+            self.delete_live(change, delete.keys(), u32::MAX)?;
+        } else if let Some(victim) = self.index.newest(&delete.key) {
+            prev_kvs.extend(delete.prev_kv.then(|| self.response_kv(victim.clone())));
+            self.delete(change, victim)?;
         }
-        let deleted = i64::try_from(victims.len()).expect("fewer than 2^63 keys");
-        for victim in victims {
-            self.delete(change, victim);
+
+        let deleted = change.count - count_before;
+        if delete.prev_kv && deleted > 0 && prev_kvs.is_empty() {
+            change.reads.defer_deleted(index, &delete.key, &delete.range_end, last_before);
         }
-        DeleteOutcome { revision: change.revision(), deleted, prev_kvs }
+        Ok(DeleteOutcome { revision: change.revision(), deleted: deleted.into(), prev_kvs })
+    }
+
+    /// Deletes at most `keys_max` keys of `range`, and returns the first one that is left.
+    pub(crate) fn delete_live(
+        &mut self,
+        change: &mut Change<'_, '_>,
+        mut range: KeyRange,
+        mut keys_max: u32,
+    ) -> Result<Option<Bytes>, EngineError> {
+        let mut victims = Vec::new();
+        while keys_max > 0 {
+            let wanted = keys_max.min(VICTIMS_PER_SCAN);
+            keys_max -= wanted;
+
+            let mut next = None;
+            self.index.scan_at(&range, Version::MAX, &mut |record| {
+                if victims.len() == wanted as usize {
+                    next = Some(Bytes::copy_from_slice(record.key()));
+                    return ControlFlow::Break(());
+                }
+                victims.push(record);
+                ControlFlow::Continue(())
+            });
+
+            victims.drain(..).try_for_each(|victim| self.delete(change, victim))?;
+            let Some(next) = next else { return Ok(None) };
+            range.start = next;
+        }
+        Ok(Some(range.start))
     }
 
     /// Deletes the keys of a removed lease, in key order.
-    pub(crate) fn delete_keys(&mut self, change: &mut Change, keys: impl Iterator<Item = Bytes>) {
+    pub(crate) fn delete_keys(
+        &mut self,
+        change: &mut Change<'_, '_>,
+        keys: impl Iterator<Item = Bytes>,
+    ) -> Result<(), EngineError> {
         for key in keys {
             if let Some(victim) = self.index.newest(&key) {
-                self.delete(change, victim);
+                self.delete(change, victim)?;
             }
         }
+        Ok(())
     }
 
-    fn live(&self, range: &KeyRange) -> Vec<Record> {
-        if let Some(key) = range.as_single() {
-            return self.index.newest(key).into_iter().collect();
-        }
-        let mut records = Vec::new();
-        self.index.scan_at(range, Revision::MAX, &mut |record| {
-            records.push(record);
-            ControlFlow::Continue(())
-        });
-        records
-    }
-
-    pub(crate) fn delete(&mut self, change: &mut Change, victim: Record) {
+    fn delete(&mut self, change: &mut Change<'_, '_>, victim: Record) -> Result<(), EngineError> {
         let tombstone = Record::tombstone(change.next(), victim.key());
         self.move_lease(victim.key(), victim.fields().lease, LeaseId::NONE);
-        self.add_version(change, tombstone, Some(victim));
+
+        let count = counted_changes(tombstone.wire_bytes());
+        *change.steps.deletions += count;
+        change.unwritten += count;
+
+        if change.is_listed && !change.steps.is_large() {
+            self.list(tombstone.clone(), Some(victim));
+        } else {
+            UnlistedKeys::add(&mut self.unlisted, victim.key());
+        }
+        self.add_version(tombstone);
+
+        if change.unwritten > change.steps.bounds.listed_deletions {
+            self.write_step(change)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the history so far to the engine, if the entry is large. It ends each operation,
+    /// because the next one may be that of another keyspace.
+    pub(crate) fn write_step(&mut self, change: &mut Change<'_, '_>) -> Result<(), EngineError> {
+        if !change.steps.is_large() || std::mem::take(&mut change.unwritten) == 0 {
+            return Ok(());
+        }
+
+        let is_history = |write: &mut Write| matches!(write, Write::Append(_));
+        let writes = self.writes.extract_if(.., is_history).collect();
+        change.steps.engine.commit_step(EngineBatch::in_keyspace(self.id, writes))
     }
 
     pub(crate) fn move_lease(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
@@ -129,28 +222,21 @@ impl Keyspace {
         }
     }
 
-    /// Adds the new version of a key to the index, the history, the hashes and the events.
-    fn add_version(&mut self, change: &mut Change, record: Record, before: Option<Record>) {
-        if let Some(usage) = &mut self.usage {
-            usage.add(&record, before.as_ref());
-        }
+    /// Adds the event of a change that supersedes `before`.
+    fn list(&mut self, record: Record, before: Option<Record>) {
+        let main = record.revision();
         let previous = match before {
             // Changed twice in one transaction: watchers get the version before the transaction.
-            Some(before) if before.revision() == change.main => {
-                self.index.get_at(record.key(), Revision(change.main.0 - 1))
+            Some(before) if before.revision() == main => {
+                self.index.get_at(record.key(), Version::last_of(main.skipping(-1)))
             }
             before => before,
         };
-        if record.is_put() {
-            self.totals.put_bytes += (record.key().len() + record.value().len()) as u64;
-        }
-        let superseded = if record.is_put() && !self.is_resident {
-            self.index.put(record.without_value())
-        } else {
-            self.index.add(&record)
-        };
-        self.hashes.add(StoredChange::of(&record), superseded);
-        self.append(record.clone());
-        change.events.push(Event { record, previous });
+        self.events.push(Event { record, previous });
+    }
+
+    fn add_version(&mut self, record: Record) {
+        self.index_change(StoredChange::of(&record));
+        self.append(record);
     }
 }

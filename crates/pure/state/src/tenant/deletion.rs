@@ -9,19 +9,16 @@
 //! [`meta::DELETION`] says that the newest revision in the engine is incomplete: it outlives restarts and changes of the leader, and
 //! whoever copies the history must leave that revision out.
 
-use std::ops::ControlFlow;
-
-use bytes::Bytes;
 use prost::Message;
 
 use super::Tenant;
 use crate::command::keyspace::DeleteInSteps;
 use crate::engine::{EngineError, EngineView};
-use crate::keyspace::Keyspace;
-use crate::mvcc::write::Change;
+use crate::mvcc::write::{Change, Steps};
 use crate::outcome::{CommandResult, DeleteOutcome, Outcome};
 use crate::schema::{Table, meta};
-use crate::types::{KeyRange, LogIndex, RangeEnd, RequestId, Revision};
+use crate::types::{LogIndex, RequestId, Revision, Version};
+use crate::unread::Reads;
 
 /// A deletion that is under way.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -38,29 +35,6 @@ pub struct Deletion {
     revision: i64,
     #[prost(uint32, tag = "5")]
     deleted: u32,
-}
-
-/// A deletion that has ended in this turn.
-pub struct DeletedRange {
-    /// At least its range.
-    keys: KeyRange,
-    revision: Revision,
-}
-
-impl DeletedRange {
-    /// Whether it may have deleted a key of `range`. No sweep may have followed it.
-    pub fn affects(&self, keyspace: &Keyspace, range: &KeyRange) -> bool {
-        let start = (&range.start).max(&self.keys.start).clone();
-        let mut is_found = false;
-        if range.contains(&start) && self.keys.contains(&start) {
-            let common = KeyRange { start, end: (&range.end).min(&self.keys.end).clone() };
-            keyspace.index.scan_at(&common, Revision(self.revision.0 - 1), &mut |_| {
-                is_found = true;
-                ControlFlow::Break(())
-            });
-        }
-        is_found
-    }
 }
 
 type Reply = Option<(RequestId, CommandResult)>;
@@ -100,7 +74,7 @@ impl Tenant {
             return Some((request, Ok(self.deletion_outcome(0))));
         }
         let (begun, revision) = (self.keyspace.entry.index.0, self.keyspace.revision.next().0);
-        self.deleted_from = rest.key.clone();
+        self.deleted_from = Some(rest.key.clone());
         self.save_deletion(Deletion { rest, request: request.0, begun, revision, deleted: 0 });
         None
     }
@@ -111,45 +85,43 @@ impl Tenant {
     }
 
     /// Executes one step. A step for an earlier deletion has no effect.
-    pub(super) fn continue_deletion(&mut self, begun: u64) -> Reply {
+    pub(super) fn continue_deletion(
+        &mut self,
+        begun: u64,
+        steps: &mut Steps<'_>,
+    ) -> Result<Reply, EngineError> {
         let is_due = !self.has_begun_deletion();
-        let mut deletion = self.deletion.take_if(|deletion| is_due && deletion.begun == begun)?;
-        let keys_max = deletion.rest.keys_per_step.max(1) as usize;
-        let mut victims = Vec::new();
-        self.keyspace.index.scan_at(&deletion.rest.keys(), Revision::MAX, &mut |record| {
-            victims.push(record);
-            if victims.len() > keys_max {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        });
-        let next = victims.split_off(keys_max.min(victims.len())).pop();
-        let mut change =
-            Change { main: deletion.revision(), earlier: deletion.deleted, events: Vec::new() };
-        for victim in victims {
-            if deletion.rest.prev_kv {
-                // The victims were published when the deletion began, and no compaction removes them before it ends.
-                self.deleted_values.push(self.deleted_gaps.kv_or_gap(victim.clone()));
-            }
-            self.keyspace.delete(&mut change, victim);
-            deletion.deleted += 1;
-        }
-        if let Some(next) = next {
-            deletion.rest.key = Bytes::copy_from_slice(next.key());
-            self.save_deletion(deletion);
-            return None;
-        }
+        let deletion = self.deletion.take_if(|deletion| is_due && deletion.begun == begun);
+        let Some(mut deletion) = deletion else { return Ok(None) };
+
+        let mut change = Change::new(deletion.revision(), steps);
+        change.count = deletion.deleted;
+        change.is_listed = false;
+
+        let keys_max = deletion.rest.keys_per_step.max(1);
+        let next = self.keyspace.delete_live(&mut change, deletion.rest.keys(), keys_max)?;
+        self.keyspace.write_step(&mut change)?;
+        deletion.deleted = change.count;
+
+        let Some(next) = next else { return Ok(self.end_deletion(&deletion)) };
+        deletion.rest.key = next;
+        self.save_deletion(deletion);
+        Ok(None)
+    }
+
+    fn end_deletion(&mut self, deletion: &Deletion) -> Reply {
+        let before = Version::last_of(self.keyspace.revision);
         self.keyspace.delete_row(Table::Meta, meta::DELETION.into());
         self.keyspace.revision = deletion.revision();
-        let (start, rest) = (std::mem::take(&mut self.deleted_from), deletion.rest.keys());
-        let keys = if rest.end == RangeEnd::Single { rest } else { KeyRange { start, ..rest } };
-        self.deletions.push(DeletedRange { keys, revision: deletion.revision() });
-        // A member that has restarted or loaded a snapshot lacks values, and does not reply.
-        let is_whole =
-            !deletion.rest.prev_kv || self.deleted_values.len() == deletion.deleted as usize;
-        let outcome = self.deletion_outcome(deletion.deleted);
-        is_whole.then_some((RequestId(deletion.request), Ok(outcome)))
+
+        let from = self.deleted_from.take();
+        if deletion.rest.prev_kv {
+            // A member that has restarted or loaded a snapshot has no client that waits.
+            let mut reads = Reads::default();
+            reads.defer_deleted(0, &from?, &deletion.rest.range_end, before);
+            self.keyspace.leave_unread(reads);
+        }
+        Some((RequestId(deletion.request), Ok(self.deletion_outcome(deletion.deleted))))
     }
 
     fn save_deletion(&mut self, deletion: Deletion) {
@@ -157,10 +129,12 @@ impl Tenant {
         self.deletion = Some(deletion);
     }
 
-    fn deletion_outcome(&mut self, deleted: u32) -> Outcome {
-        let (revision, deleted) = (self.keyspace.revision, deleted.into());
-        let prev_kvs = std::mem::take(&mut self.deleted_values);
-        self.keyspace.gaps = std::mem::take(&mut self.deleted_gaps);
-        Outcome::DeleteRange(DeleteOutcome { revision, deleted, prev_kvs })
+    fn deletion_outcome(&self, deleted: u32) -> Outcome {
+        let revision = self.keyspace.revision;
+        Outcome::DeleteRange(DeleteOutcome {
+            revision,
+            deleted: deleted.into(),
+            prev_kvs: Vec::new(),
+        })
     }
 }

@@ -12,16 +12,18 @@
 
 use std::collections::VecDeque;
 
-use crate::engine::HISTORY_KEY_BYTES;
-use crate::mvcc::record::Record;
+use crate::engine::{Forgotten, HISTORY_KEY_BYTES};
 use crate::types::Revision;
+
+/// One buffer of millions would take twice its size while it grows.
+const CHUNK_REVISIONS: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     added_bytes: u64,
     freed_bytes: u64,
-    /// For each revision that has superseded anything and is not compacted, in order.
-    garbage: VecDeque<Garbage>,
+    /// For each revision that has superseded anything and is not compacted, in order. No chunk is empty.
+    garbage: VecDeque<Vec<Garbage>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,9 +39,9 @@ impl Usage {
     }
 
     /// Counts the newest change, which supersedes the put `before`.
-    pub(crate) fn add(&mut self, record: &Record, before: Option<&Record>) {
-        self.add_change(record.wire_bytes());
-        self.add_garbage(record, before);
+    pub(crate) fn add(&mut self, change: Forgotten, before: Option<Forgotten>) {
+        self.add_change(change.wire_bytes);
+        self.add_garbage(change, before);
     }
 
     /// Counts a change, but not yet what it supersedes.
@@ -48,28 +50,40 @@ impl Usage {
     }
 
     /// Notes what a compaction at a counted change frees. Changes arrive in ascending order.
-    pub(crate) fn add_garbage(&mut self, record: &Record, before: Option<&Record>) {
-        let bytes = |record: &Record| HISTORY_KEY_BYTES + record.wire_bytes();
-        let garbage_bytes =
-            before.map_or(0, bytes) + if record.is_put() { 0 } else { bytes(record) };
-        let revision = record.revision();
-        match self.garbage.back_mut() {
+    pub(crate) fn add_garbage(&mut self, change: Forgotten, before: Option<Forgotten>) {
+        let bytes = |change: Forgotten| HISTORY_KEY_BYTES + change.wire_bytes;
+        let garbage_bytes = before.map_or(0, bytes) + if change.is_put { 0 } else { bytes(change) };
+        let revision = change.version.main;
+        match self.garbage.back_mut().and_then(|chunk| chunk.last_mut()) {
             _ if garbage_bytes == 0 => {}
             Some(last) if last.revision == revision => last.freed_bytes += garbage_bytes,
             last => {
                 let freed_bytes =
                     last.map_or(self.freed_bytes, |last| last.freed_bytes) + garbage_bytes;
-                self.garbage.push_back(Garbage { revision, freed_bytes });
+                self.push(Garbage { revision, freed_bytes });
             }
         }
     }
 
-    pub(crate) fn compact(&mut self, revision: Revision) {
-        let count = self.garbage.partition_point(|garbage| garbage.revision <= revision);
-        if let Some(last) = self.garbage.drain(..count).next_back() {
-            self.freed_bytes = last.freed_bytes;
+    fn push(&mut self, garbage: Garbage) {
+        match self.garbage.back_mut() {
+            Some(chunk) if chunk.len() < CHUNK_REVISIONS => chunk.push(garbage),
+            _ => self.garbage.push_back(vec![garbage]),
         }
-        self.garbage.shrink_to(4 * self.garbage.len());
+    }
+
+    pub(crate) fn compact(&mut self, revision: Revision) {
+        while let Some(chunk) = self.garbage.front_mut() {
+            let count = chunk.partition_point(|garbage| garbage.revision <= revision);
+            if let Some(last) = chunk.drain(..count).next_back() {
+                self.freed_bytes = last.freed_bytes;
+            }
+
+            if !chunk.is_empty() {
+                return;
+            }
+            self.garbage.pop_front();
+        }
     }
 }
 
@@ -83,7 +97,7 @@ fn a_version_counts_until_a_compaction_makes_it_unreadable() {
         changes.each_ref().map(|it| HISTORY_KEY_BYTES + it.wire_bytes());
     let mut usage = Usage::default();
     for (record, before) in changes.iter().zip([None, Some(0), Some(1), None]) {
-        usage.add(record, before.map(|at: usize| &changes[at]));
+        usage.add(Forgotten::of(record), before.map(|at: usize| Forgotten::of(&changes[at])));
     }
     let sizes = [2, 3, 4].map(|revision| {
         usage.compact(Revision(revision));

@@ -1,7 +1,8 @@
 //! An engine for tests and the simulator that loses in a crash what it has not flushed.
 //!
 //! It behaves like an engine with a disk and without a log of its own: a commit is visible at once, and
-//! survives a crash only after a later flush. Batches are never torn.
+//! survives a crash only after a later flush. Batches are never torn, and the steps of an incomplete
+//! entry are undone.
 //!
 //! ```text
 //! commit 1   commit 2   flush   commit 3   commit 4   crash ──▶ holds 1 and 2, durable_index of 2
@@ -32,6 +33,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::engine::memory::MemoryEngine;
+use crate::engine::steps::{CompleteHistory, StepMark};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView};
 use crate::schema::{Table, meta};
 use crate::types::LogIndex;
@@ -50,9 +52,18 @@ pub struct ForgetfulEngine {
     values: Values,
     /// The state after a crash.
     durable: MemoryEngine,
+    durable_mark: StepMark,
     /// The batches between `durable` and `now`, oldest first.
-    unflushed: VecDeque<EngineBatch>,
+    unflushed: VecDeque<Unflushed>,
     now: MemoryEngine,
+    mark: StepMark,
+}
+
+#[derive(Clone)]
+struct Unflushed {
+    batch: EngineBatch,
+    /// The mark after the batch.
+    mark: StepMark,
 }
 
 impl ForgetfulEngine {
@@ -61,8 +72,10 @@ impl ForgetfulEngine {
         ForgetfulEngine {
             values,
             durable: MemoryEngine::new(),
+            durable_mark: StepMark::default(),
             unflushed: VecDeque::new(),
             now: MemoryEngine::new(),
+            mark: StepMark::default(),
         }
     }
 
@@ -73,7 +86,8 @@ impl ForgetfulEngine {
 
     /// Flushes only the oldest `batches` of the unflushed ones.
     pub fn flush_oldest(&mut self, batches: usize) {
-        for batch in self.unflushed.drain(..batches.min(self.unflushed.len())) {
+        for Unflushed { batch, mark } in self.unflushed.drain(..batches.min(self.unflushed.len())) {
+            self.durable_mark = mark;
             self.durable.commit(batch).expect("the memory engine has nothing that can fail");
         }
     }
@@ -85,19 +99,41 @@ impl ForgetfulEngine {
 
     /// The engine after a crash of the machine. Older views do not change.
     pub fn crash(self) -> ForgetfulEngine {
-        ForgetfulEngine {
-            values: self.values,
-            now: self.durable.clone(),
-            durable: self.durable,
-            unflushed: VecDeque::new(),
+        let mark = self.durable_mark.clone();
+        let now = self.durable.clone();
+        let mut engine =
+            ForgetfulEngine { now, mark: mark.clone(), unflushed: VecDeque::new(), ..self };
+
+        if !mark.is_empty() {
+            mark.undo(&mut engine).expect("the memory engine has nothing that can fail");
         }
+        engine
+    }
+
+    /// Whether a crash would find the steps of an incomplete entry.
+    pub fn has_flushed_steps(&self) -> bool {
+        !self.durable_mark.is_empty()
+    }
+
+    fn write(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.unflushed.push_back(Unflushed { batch: batch.clone(), mark: self.mark.clone() });
+        self.now.commit(batch)
     }
 }
 
 impl Engine for ForgetfulEngine {
     fn commit(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
-        self.unflushed.push_back(batch.clone());
-        self.now.commit(batch)
+        self.mark = StepMark::default();
+        self.write(batch)
+    }
+
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        let all = self.now.view();
+        self.mark.add(&batch, |id| {
+            let view = if id.is_default() { Arc::clone(&all) } else { all.keyspace(id) };
+            CompleteHistory { newest: view.newest(), size: view.content_size().history }
+        });
+        self.write(batch)
     }
 
     fn view(&self) -> Arc<dyn EngineView> {

@@ -67,6 +67,11 @@ impl<A: Engine, B: Engine> Engine for Mirror<A, B> {
         self.second.commit(batch)
     }
 
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.first.commit_step(batch.clone())?;
+        self.second.commit_step(batch)
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         Arc::new(MirrorView { first: self.first.view(), second: self.second.view() })
     }

@@ -7,6 +7,7 @@ use crate::apply::CommandReply;
 use crate::engine::EngineError;
 use crate::gaps::KeyValues as _;
 use crate::mvcc::collector::Collector;
+use crate::unread::UnreadRange;
 use crate::view::ReadBudget;
 
 impl CommandReply {
@@ -38,7 +39,7 @@ impl CommandReply {
             let mut keyspaces = tenants.chain([&state.default]);
             let keyspace = keyspaces.find(|it| it.index.reader().owns(&ranges.hold));
 
-            let keys_at = |revision| Some(Box::new(keyspace?.writer_keys(revision)) as _);
+            let keys_at = |it: &UnreadRange| Some(Box::new(keyspace?.writer_keys(it.last)) as _);
             ranges.read_in(outcome, &keys_at, &mut Collector::unlimited())?;
         }
         self.read_values()

@@ -54,7 +54,7 @@ fn late_reply(values: Values, operation: Operation) -> CommandReply {
 
 #[test]
 fn the_values_of_a_response_are_read_later_even_after_a_compaction() {
-    let delete = DeleteRange { key: "a".into(), range_end: "z".into(), prev_kv: true };
+    let delete = DeleteRange { key: "b".into(), range_end: "".into(), prev_kv: true };
     let get =
         |key: &'static str| TxnOperation::Range(Range { key: key.into(), ..Range::default() });
     // The new value of `b` is in no view yet, so it leaves no gap.
@@ -66,7 +66,7 @@ fn the_values_of_a_response_are_read_later_even_after_a_compaction() {
     ];
     for (operation, gaps_count) in [
         (Operation::Put(put("b")), 1),
-        (Operation::DeleteRange(delete), 2),
+        (Operation::DeleteRange(delete), 1),
         (Operation::Txn(txn(steps)), 3),
     ] {
         let expected = late_reply(Values::Resident, operation.clone());
@@ -76,6 +76,25 @@ fn the_values_of_a_response_are_read_later_even_after_a_compaction() {
         reply.read_values().expect("its view has them");
         assert_eq!(format!("{reply:?}"), format!("{expected:?}"));
     }
+}
+
+#[test]
+fn the_previous_values_of_a_range_outlast_a_compaction_until_they_are_read() {
+    let mut state = filled(100, 10);
+    let delete = DeleteRange { key: [0][..].into(), range_end: [0][..].into(), prev_kv: true };
+    let mut reply = apply(&mut state, Operation::DeleteRange(delete));
+    apply(&mut state, Operation::Compact(Compact { revision: reply.revision.0 }));
+
+    let mut sweep = || {
+        let mut steps = std::iter::repeat_with(|| state.sweep().expect("no fault"));
+        steps.find(|progress| *progress != SweepProgress::More)
+    };
+    assert_eq!(sweep(), Some(SweepProgress::Blocked));
+
+    reply.read_values().expect("it holds them");
+    let Ok(Outcome::DeleteRange(outcome)) = &reply.result else { panic!("{reply:?}") };
+    assert_eq!((outcome.deleted, outcome.prev_kvs.len()), (100, 100));
+    assert_eq!(sweep(), Some(SweepProgress::Done));
 }
 
 /// Keys on disk, of which many have the same value.

@@ -37,7 +37,7 @@ fn agrees_on_everything(seed: u64) {
     assert!(often.iter().all(|count| *count > COMMANDS / 100), "{stats:?}");
     let some = [stats.chunks, stats.swept, stats.restarts, stats.settled, stats.remembered];
     assert!(some.iter().all(|count| *count > COMMANDS / 2500), "{stats:?}");
-    assert!(stats.replayed > 0, "{stats:?}");
+    assert!(stats.replayed > 0 && stats.unlisted > 0, "{stats:?}");
 }
 
 #[test]

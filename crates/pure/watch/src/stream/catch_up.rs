@@ -132,7 +132,7 @@ impl WatchStream {
             {
                 sending.header = self.config.sender.header(window.last);
                 let response = sending.large(watcher, versions, None)?;
-                if history.compacted().is_some_and(|compacted| compacted > window.last) {
+                if history.kept_from().is_some_and(|kept_from| kept_from > window.last) {
                     // The next step checks the watchers below the compaction.
                     self.search = None;
                     break;

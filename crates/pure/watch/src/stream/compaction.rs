@@ -36,33 +36,52 @@ impl WatchStream {
             return false;
         }
         let Some(compacted) = history.compacted() else { return true };
+        let kept_from = history.kept_from().map_or(compacted, |it| it.min(compacted));
+
         while let Some(BehindWatcher { next, slot }) = self.watchers.farthest_behind() {
-            if next >= compacted {
+            if next >= kept_from {
                 break;
             }
             if out.is_full() {
                 return false;
             }
-            let watcher = self.watchers.get(slot).expect("one that is behind exists");
-            let watch_id = watcher.id;
-            if next >= watcher.skips_from && !mutants::is(Mutant::QuietWatcherCanceled) {
-                self.ask_for_changes(next, compacted);
+            if !self.is_older_than_watcher(slot) && !mutants::is(Mutant::QuietWatcherCanceled) {
+                self.ask_for_changes(next, kept_from);
                 return false;
             }
-            if let Some(range) = self.watchers.set_compacted(slot) {
-                let stream = self.config.stream;
-                self.to_hub.push(HubInput::Unwatch { stream, range });
+            self.cancel(slot, compacted, out);
+        }
+        if kept_from == compacted {
+            return true;
+        }
+
+        // A hold serves only the watchers that were there before.
+        for slot in self.watchers.behind_between(kept_from, compacted.skipping(-1)) {
+            if out.is_full() {
+                return false;
             }
-            let canceled = Control {
-                watch_id,
-                canceled: true,
-                compact_revision: compacted,
-                ..Control::default()
-            };
-            // etcd leaves the revision of this header at 0.
-            self.control(canceled, Revision(0), out);
+            if self.is_older_than_watcher(slot) {
+                self.cancel(slot, compacted, out);
+            }
         }
         true
+    }
+
+    /// Whether a watcher needs a revision below [`Watcher::skips_from`](crate::watchers::Watcher).
+    fn is_older_than_watcher(&self, slot: u32) -> bool {
+        let watcher = self.watchers.get(slot).expect("one that is behind exists");
+        matches!(watcher.state(), WatcherState::Behind { next } if next < watcher.skips_from)
+    }
+
+    fn cancel(&mut self, slot: u32, compact_revision: Revision, out: &mut Outbox) {
+        let watch_id = self.watchers.get(slot).expect("one that is behind exists").id;
+        if let Some(range) = self.watchers.set_compacted(slot) {
+            self.to_hub.push(HubInput::Unwatch { stream: self.config.stream, range });
+        }
+
+        let canceled = Control { watch_id, canceled: true, compact_revision, ..Control::default() };
+        // etcd leaves the revision of this header at 0.
+        self.control(canceled, Revision(0), out);
     }
 
     fn ask_for_changes(&mut self, first: Revision, compacted: Revision) {

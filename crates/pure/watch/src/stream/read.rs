@@ -255,7 +255,7 @@ fn scan(
         let is_large = current_bytes > config.catch_up_bytes_max;
         if is_large { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
-    if history.compacted().is_some_and(|compacted| window.first < compacted) {
+    if history.kept_from().is_some_and(|kept_from| window.first < kept_from) {
         return Ok(Found::Gap(window));
     }
 

@@ -4,4 +4,5 @@ mod catch_up;
 mod golden;
 mod model;
 mod reads;
+mod unlisted;
 mod world;

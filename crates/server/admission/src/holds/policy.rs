@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::Owner;
 
 /// A client that has read nothing for so long has stalled.
-pub(crate) const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
+const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
 /// The same for the others, whose work is dearer to repeat, and who wait for uploads and syncs.
 const OTHER_IDLE_MAX: Duration = Duration::from_secs(30);
 /// The time that the backups get to save what a compaction has passed, as long as anything is free.

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `memory.high` (systemd's `MemoryHigh=`) counts like `memory.max`: above it, the kernel throttles
-//! the process.
+//! the process. Version 1 also tells a container the lowest limit of the groups above it.
 
 use std::path::Path;
 
@@ -18,6 +18,17 @@ pub(crate) fn available() -> Option<u64> {
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = cgroup_limit(&cgroups, Path::new("/sys/fs/cgroup"));
     machine.into_iter().chain(limit).min()
+}
+
+/// Whether this process sees no limit, although a group above its container may have one.
+pub fn may_be_hidden() -> bool {
+    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    is_below_unseen_groups(&cgroups, Path::new("/sys/fs/cgroup"))
+}
+
+/// In version 2, only the true root has no `memory.max`.
+fn is_below_unseen_groups(cgroups: &str, mounted: &Path) -> bool {
+    mounted.join("memory.max").exists() && cgroup_limit(cgroups, mounted).is_none()
 }
 
 /// The number in the line of a file in `/proc` that begins with `name`.
@@ -34,17 +45,24 @@ fn cgroup_limit(cgroups: &str, mounted: &Path) -> Option<u64> {
         let (controllers, path) = (fields.next()?, fields.next()?.trim_start_matches('/'));
         match controllers {
             "" => Some((mounted.to_path_buf(), path, &["memory.max", "memory.high"][..])),
-            "memory" => Some((mounted.join("memory"), path, &["memory.limit_in_bytes"][..])),
+            "memory" => {
+                Some((mounted.join("memory"), path, &["memory.limit_in_bytes", "memory.stat"][..]))
+            }
             _ => None,
         }
     });
     let limits = groups.flat_map(|(root, path, files)| {
         let folders = Path::new(path).ancestors().map(move |group| root.join(group));
         let paths = folders.flat_map(move |folder| files.iter().map(move |file| folder.join(file)));
-        // No limit is the word `max`, or a number that is larger than any memory.
-        paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok())
+        paths.filter_map(|path| limit_in(&std::fs::read_to_string(path).ok()?))
     });
     limits.min()
+}
+
+/// No limit is the word `max`, or a number that is larger than any memory.
+fn limit_in(file: &str) -> Option<u64> {
+    let inherited = file.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(file).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -77,6 +95,24 @@ mod tests {
         write("memory/c/memory.limit_in_bytes", "2000\n");
         assert_eq!(limit("9:cpu,cpuacct:/c\n4:memory:/c\n"), Some(2000));
         assert_eq!(limit("no colons"), None);
+    }
+
+    #[test]
+    fn a_container_without_a_limit_learns_that_of_its_pod_or_knows_that_it_cannot() {
+        let mounted = tempfile::tempdir().expect("make a folder");
+        let mounted = mounted.path();
+        let write = |path: &str, text: &str| fs::write(mounted.join(path), text).expect("write");
+
+        fs::create_dir(mounted.join("memory")).expect("make a folder");
+        write("memory/memory.limit_in_bytes", "9223372036854771712\n");
+        write("memory/memory.stat", "cache 7\nhierarchical_memory_limit 5000\ntotal_rss 9\n");
+        assert_eq!(cgroup_limit("4:memory:/pod/container\n", mounted), Some(5000));
+
+        assert!(!is_below_unseen_groups("0::/\n", mounted), "this is the root of the machine");
+        for (limit, is_hidden) in [("max\n", true), ("4000\n", false)] {
+            write("memory.max", limit);
+            assert_eq!(is_below_unseen_groups("0::/\n", mounted), is_hidden);
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use member::requests::watch_queue::WatchQueue;
 use prost::Message as _;
 use replication::messages::{Query, QueryReply};
 use replication::upgrade::Levels;
+use state::apply_memory::{ApplyCost, Prices};
 use state::auth::Auth;
 use state::command::{Operation, Principal, Range};
 use state::engine::EngineView;
@@ -41,6 +42,9 @@ use crate::{Caller, EtcdError, Reply, Result};
 
 /// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
 const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
+
+/// The memory that the applier has for a command, unless that needs little.
+pub(crate) type ApplyMemory = Option<Arc<admission::ApplyReservation>>;
 
 #[derive(Clone)]
 pub(crate) struct AuthorizedStore {
@@ -94,13 +98,14 @@ impl AuthorizedStore {
     }
 
     /// Estimates what the applier allocates for an operation besides its own bytes.
-    pub(crate) fn apply_bytes(
+    pub(crate) fn apply_cost(
         &self,
         operation: &Authorized<Operation>,
-    ) -> impl Fn(Arc<ReadBudget>) -> Result<u64, ReadError> + Send + 'static {
+        prices: Prices,
+    ) -> impl Fn(Arc<ReadBudget>) -> Result<ApplyCost, ReadError> + Send + 'static {
         let reader = self.member.reader().clone();
         let operation = operation.request().clone();
-        move |budget| state::apply_memory::estimate(&reader.within(budget), &operation)
+        move |budget| state::apply_memory::estimate(&reader.within(budget), &operation, prices)
     }
 
     /// Whether the engine keeps all values in memory.
@@ -118,12 +123,15 @@ impl AuthorizedStore {
         &self,
         operation: Authorized<Operation>,
         caller: &Caller,
+        memory: ApplyMemory,
     ) -> impl Future<Output = Result<WriteReply>> {
         let is_default = self.member_for(&operation).keyspace().is_default();
         let (operation, principal) = operation.into_parts();
         match is_default {
-            true => Either::Left(self.propose_once(operation, principal, caller)),
-            false => Either::Right(Box::pin(self.propose_in_tenant(operation, principal, caller))),
+            true => Either::Left(self.propose_once(operation, principal, caller, memory)),
+            false => Either::Right(Box::pin(
+                self.propose_in_tenant(operation, principal, caller, memory),
+            )),
         }
     }
 
@@ -133,13 +141,14 @@ impl AuthorizedStore {
         operation: Operation,
         principal: Principal,
         caller: &Caller,
+        memory: ApplyMemory,
     ) -> Result<WriteReply> {
         let mut deadline = None;
         loop {
             let has_steps = matches!(operation, Operation::DeleteInSteps(_));
             let reply = tokio::select! {
                 biased;
-                reply = self.propose_once(operation.clone(), principal.clone(), caller) => reply,
+                reply = self.propose_once(operation.clone(), principal.clone(), caller, memory.clone()) => reply,
                 // The last step, which would bring the reply, never comes.
                 () = self.until_deleted(), if has_steps => Err(EtcdError::KeyspaceNotFound),
             };
@@ -177,11 +186,17 @@ impl AuthorizedStore {
         operation: Operation,
         principal: Principal,
         caller: &Caller,
+        memory: ApplyMemory,
     ) -> impl Future<Output = Result<WriteReply>> {
         let timeout = self.timeout_of(caller);
         let notes = &caller.notes;
-        let proposer =
-            Proposer { principal, client_info: caller.client_info(), span: notes.span(), timeout };
+        let proposer = Proposer {
+            principal,
+            client_info: caller.client_info(),
+            span: notes.span(),
+            timeout,
+            memory,
+        };
         self.member.propose_for(proposer, operation).map(|applied| {
             let applied = applied?;
             if let Some(times) = applied.times {

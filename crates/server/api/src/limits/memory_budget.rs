@@ -21,12 +21,9 @@ pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
 /// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
 const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
-/// The overhead includes a message of this size, such as that of a get. Each further charge writes
-/// to accounts that all threads share.
-const INCLUDED_BYTES: u64 = 256;
-
-/// A request whose response is ready takes less than 2.5 KiB. The rest of its overhead covers this.
-const INCLUDED_RESPONSE_BYTES: u64 = 1536;
+/// The overhead includes so many bytes of a request and its response, which take about 2 KiB
+/// besides. Each further charge writes to accounts that all threads share.
+const INCLUDED_BYTES: u64 = 1792;
 
 /// Each connection may use so much for health checks and keep-alives when its other requests are rejected, whatever others do: four
 /// streams, and the headers with a long token.
@@ -100,7 +97,7 @@ impl MemoryBudget {
     pub fn new(admission: &Arc<Admission>, client: Arc<Client>) -> MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
-            requests: client.requests.large_child(admission.shares.connection_requests),
+            requests: client.requests.large_child(admission.shares().connection_requests),
             unread: UnreadAccounts::new(
                 client.streams.large_child(u64::MAX),
                 client.lists.large_child(u64::MAX),
@@ -235,8 +232,7 @@ impl MemoryReservation {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if the budget is used up: the request should fail now.
     pub fn charge(&mut self, bytes: u64) -> Result<()> {
-        if (1..=self.included_bytes).contains(&bytes) {
-            self.included_bytes -= bytes;
+        if bytes > 0 && self.include(bytes) {
             return Ok(());
         }
 
@@ -254,10 +250,15 @@ impl MemoryReservation {
             return self.charge(bytes).map_err(|_| EtcdError::Timeout);
         }
 
-        if bytes > INCLUDED_RESPONSE_BYTES {
+        if !self.include(bytes) {
             self.requests.force(bytes);
         }
         Ok(())
+    }
+
+    /// Whether the overhead still covers `bytes`.
+    fn include(&mut self, bytes: u64) -> bool {
+        self.included_bytes.checked_sub(bytes).inspect(|left| self.included_bytes = *left).is_some()
     }
 
     /// Releases the bytes of the last message, and keeps the fixed overhead.
@@ -298,7 +299,9 @@ mod tests {
     #[test]
     fn messages_that_the_overhead_does_not_include_are_charged_whole() {
         let memory = budget(1 << 20);
-        for (request_bytes, response_bytes, charged) in [(256, 1536, 0), (257, 1537, 1794)] {
+        for (request_bytes, response_bytes, charged) in
+            [(256, 1536, 0), (1700, 93, 93), (1793, 1793, 3586)]
+        {
             let mut request = memory.take().expect("room");
             request.charge(request_bytes).expect("room");
             request.charge_answer(response_bytes).expect("room");

@@ -34,6 +34,7 @@ static TOPICS: &[Topic] = topics![
     "operations/out-of-space.md",
     "operations/regions.md",
     "operations/resize.md",
+    "operations/sizing.md",
     "operations/slow-disk.md",
     "operations/upgrade.md",
     "repair.md",

@@ -88,6 +88,10 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> Result<std::net::TcpListen
     listen(address, reuse_port)
 }
 
+/// What a socket takes beyond the window of its client. Control groups of version 2 charge these
+/// bytes to the member, and with more, a write would not show that a slow client still reads.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
 fn listen(address: SocketAddr, reuse_port: bool) -> Result<std::net::TcpListener, Errno> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
@@ -102,6 +106,11 @@ fn listen(address: SocketAddr, reuse_port: bool) -> Result<std::net::TcpListener
     }
     // Accepted connections inherit the rest. Responses are small, and somebody waits for them.
     sockopt::set_tcp_nodelay(&socket, true)?;
+    let bounded = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    if let Err(error) = bounded {
+        // Sandboxes with a network stack of their own lack the option.
+        tracing::debug!(%error, "the unsent bytes of a socket have no limit");
+    }
     sockopt::set_socket_keepalive(&socket, true)?;
     sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;

@@ -126,7 +126,7 @@ impl ApplierLoop {
                 state_saver,
                 slow: SlowApply::new(config.slow_apply),
                 pending: PendingRequests::default(),
-                streams: WatchQueues::new(WatchQueueLimits::new(&config, &admission.shares)),
+                streams: WatchQueues::new(WatchQueueLimits::new(&config, &admission.shares())),
                 peers: handle.peers.clone(),
                 applied: state.applied(),
                 times: TurnTimes::default(),
@@ -437,6 +437,9 @@ impl ApplierLoop {
             }
             self.check_free_space();
             self.transfer_leadership_if_disk_full();
+            let shares = self.outputs.pressure.admission.shares();
+            self.outputs.streams.set_shares(&shares);
+            self.outputs.state_saver.fit_into(shares.limit.unwrap_or(u64::MAX));
             self.outputs.streams.update_metrics();
             pressure::free(self.applier.take_unused_trees());
             if let Some(damage) = self.outputs.state_saver.damage() {
@@ -521,5 +524,10 @@ impl ApplierOutputs for Outputs {
 
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput) {
         self.streams.mark_lagging(stream, input, self.pending.batcher());
+    }
+
+    fn flush(&mut self) {
+        self.pending.send_replies();
+        self.pressure.relieve(Instant::now(), u64::MAX);
     }
 }

@@ -36,6 +36,7 @@ pub(crate) struct FlushMethod {
     /// Each compaction that runs needs free space for its output.
     compactions_max: u64,
     reserve_bytes: u64,
+    settings: config::RocksSettings,
 }
 
 impl FlushMethod {
@@ -48,6 +49,7 @@ impl FlushMethod {
             buffer_bytes: config.rocksdb.write_buffer_bytes,
             compactions_max: config.rocksdb.compactions_max().into(),
             reserve_bytes: reserve_bytes(config),
+            settings: config.rocksdb,
         }
     }
 }
@@ -85,6 +87,13 @@ impl SaveMethod for FlushMethod {
 
     fn export(&self, size: state::engine::EngineSize) -> Option<storage::file_set::Export> {
         self.flusher.export(size)
+    }
+
+    /// They never grow beyond their sizes at the startup.
+    fn fit_into(&self, limit_bytes: u64) {
+        let mut settings = self.settings;
+        settings.fit_into(limit_bytes);
+        self.flusher.resize(settings.cache_bytes, settings.write_buffer_bytes);
     }
 
     fn damage(&self) -> Option<&Damage> {

@@ -165,7 +165,7 @@ impl Pressure {
     }
 
     fn of_memory(&self) -> Option<Shortage> {
-        let (shares, free_bytes) = (&self.admission.shares, self.admission.free_memory_bytes());
+        let (shares, free_bytes) = (self.admission.shares(), self.admission.free_memory_bytes());
         let is_urgent = free_bytes < shares.reserve;
         (is_urgent || free_bytes < shares.limit? / SHORT_PARTS).then(|| Shortage {
             resource: Resource::Memory,

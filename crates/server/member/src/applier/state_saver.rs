@@ -102,6 +102,9 @@ pub trait SaveMethod: Send + Sync {
         None
     }
 
+    /// Resizes the caches of the engine for a memory limit.
+    fn fit_into(&self, _limit_bytes: u64) {}
+
     /// Whether a save would free space on the disk.
     fn frees_space(&self) -> bool {
         false
@@ -325,6 +328,11 @@ impl StateSaver {
     /// See [`SaveMethod::export`].
     pub(crate) fn export(&self, size: EngineSize) -> Option<Export> {
         self.method.export(size)
+    }
+
+    /// See [`SaveMethod::fit_into`].
+    pub(crate) fn fit_into(&self, limit_bytes: u64) {
+        self.method.fit_into(limit_bytes);
     }
 
     /// See [`SaveMethod::damage`].

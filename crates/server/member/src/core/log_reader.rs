@@ -6,22 +6,18 @@
 use std::io;
 use std::sync::mpsc;
 
-use bytes::Bytes;
-use replication::messages::{ConsensusInput, SegmentId};
-use replication::wal::{LogRange, read_range};
-use storage::log_disk::{LogDir, LogError};
+use replication::messages::ConsensusInput;
+use replication::wal::{LogRange, RangeReader};
+use storage::log_disk::LogDir;
 
 use crate::requests::inbox::CoreSender;
 use crate::requests::messages::CoreInput;
 
+/// The bytes of a segment that are in memory at a time.
+const PART_BYTES: usize = 256 << 10;
+
 /// The sending side; see the module.
 pub(crate) struct LogReader(mpsc::Sender<LogRange>);
-
-/// The segment that was read last: a follower that catches up needs it several times.
-struct LastSegment {
-    id: SegmentId,
-    bytes: Bytes,
-}
 
 impl LogReader {
     /// Starts the thread, which reports to `core` and ends with this value.
@@ -31,10 +27,9 @@ impl LogReader {
     pub(crate) fn start(log: LogDir, core: CoreSender) -> io::Result<LogReader> {
         let (ranges, orders) = mpsc::channel::<LogRange>();
         let run = move || {
-            let mut last: Option<LastSegment> = None;
+            let mut reader = RangeReader::new(PART_BYTES);
             while let Ok(range) = orders.recv() {
-                let newest = range.segments.last().copied();
-                let entries = read_range(&range, |segment| read(&log, segment, newest, &mut last));
+                let entries = reader.read(&range, |part| log.read_part(part));
                 let entries = entries.unwrap_or_else(|error| {
                     tracing::warn!(%error, "failed to read old entries of the log");
                     Vec::new()
@@ -54,21 +49,4 @@ impl LogReader {
         // The thread ends only with this sender.
         let _ = self.0.send(range);
     }
-}
-
-fn read(
-    log: &LogDir,
-    id: SegmentId,
-    newest: Option<SegmentId>,
-    last: &mut Option<LastSegment>,
-) -> Result<Bytes, LogError> {
-    if let Some(last) = last.as_ref().filter(|last| last.id == id) {
-        return Ok(last.bytes.clone());
-    }
-    let bytes = Bytes::from(log.read_again(id)?);
-    // The newest segment is still growing.
-    if newest != Some(id) {
-        *last = Some(LastSegment { id, bytes: bytes.clone() });
-    }
-    Ok(bytes)
 }

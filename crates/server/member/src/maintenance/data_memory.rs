@@ -2,135 +2,179 @@
 //!
 //! A member that serves keeps its engine. All members reach the capacity with the same entry, and would convert at the same time.
 
-use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
+use admission::Shares;
+use admission::memory::{self, Monitor, Reading};
 use config::Engine;
 use conventions::size;
-use futures_util::future::BoxFuture;
-use state::memory_room::{MemoryPlanner, MemoryUsage};
-use state::{Revision, Version};
+use state::apply_memory::Prices;
+use state::footprint::Footprint;
+use state::memory_room::{MemoryLimits, MemoryPlanner, MemoryUsage};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
-use tokio::time::sleep;
 
 use crate::capacity::{Capacity, DataSize, TooLarge};
 use crate::handle::MemberHandle;
 
-/// The bounds of the time between two comparisons.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Between them, it is the time in which the data would reach the next threshold at this rate.
-const GROWTH_BYTES_PER_MS: u64 = 256 << 10;
+/// The pause between two looks at the data of a member that catches up.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
-/// The time between two samples of the process is that in which its free memory would be used at
-/// this rate: four times that of requests. A sample takes some 20 µs.
-const USE_BYTES_PER_MS: u64 = 4 << 20;
-/// Its bounds. The shortest one applies while the process grows.
-const GROWING_SAMPLE_MIN: Duration = Duration::from_millis(5);
-const SAMPLE_MIN: Duration = Duration::from_millis(50);
-const SAMPLE_MAX: Duration = Duration::from_secs(1);
+/// The size of the data visits all keyspaces. While it cannot matter, it is taken only so often.
+const DATA_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The estimate for the index of RocksDB covers keys of this length.
-const ESTIMATED_KEY_BYTES: u64 = 40;
-/// The real length is taken from so many of the newest changes.
-const SAMPLED_CHANGES: u32 = 128;
+/// What 0.3.0 with RocksDB needs for a superseded version, beyond what this release does.
+const OLDER_VERSION_BYTES: u64 = 180;
 
-/// Updates the metrics, and warns long before writes are rejected.
-pub fn run(handle: MemberHandle) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let (engine, capacity) = (handle.config().engine, Capacity::new(&handle.config()));
-        METRICS.data.engine.in_use.with_label_values(&[engine.name()]).set(1);
-        METRICS.data.data_memory_max_bytes.set(signed(capacity.bytes));
-        let remedy = match engine == Engine::Memory {
-            true => "compact, raise the memory limit, or restart with --engine=rocksdb",
-            false => "compact, or raise the memory limit",
-        };
-        let (threshold, mut has_warned) = (capacity.warning_bytes(), false);
-        loop {
-            let needed = data_size(&handle).memory_bytes(engine);
-            METRICS.data.data_memory_bytes.set(signed(needed));
-            if needed > threshold && !has_warned {
-                let (needed, capacity) = (size(needed), size(capacity.bytes));
-                tracing::warn!(needed, capacity, "the data is outgrowing the memory: {remedy}");
-            }
-            // Otherwise the warning would return after each compaction.
-            has_warned = needed > if has_warned { threshold / 4 * 3 } else { threshold };
-            pause(needed, threshold).await;
-        }
-    })
+/// Gives each reading of the memory to the admission, with the room that the data leaves.
+#[derive(Clone)]
+pub struct DataMemory {
+    handle: MemberHandle,
+    monitor: Monitor,
+    planner: MemoryPlanner,
+    capacity: Capacity,
+    begun: Instant,
+    data: Option<DataSample>,
+    has_warned: bool,
 }
 
-/// Tells the admission how much memory is used. Where that cannot be measured, an estimate counts.
-pub async fn report_use(handle: MemberHandle) {
-    let (engine, capacity) = (handle.config().engine, Capacity::new(&handle.config()));
-    let admission = handle.admission();
-    let Some(limit) = admission.shares.limit else { return };
-    let reserve = admission.shares.reserve;
-    METRICS.data.memory_limit_bytes.set(signed(limit));
+#[derive(Clone, Copy)]
+struct DataSample {
+    taken: Instant,
+    size: DataSize,
+    footprint: Footprint,
+}
 
-    let mut planner = MemoryPlanner::new(limit, reserve);
-    let begun = Instant::now();
-    let mut keys_bytes = 0;
-    let mut keys_sampled = begun;
-    let mut grown = begun;
-    loop {
-        // The estimate visits all keyspaces, and matters only near the limit.
-        let measured = capacity.measure();
-        let is_near = measured.is_none_or(|used| used > limit - 2 * reserve);
-        let data_bytes = if is_near { data_size(&handle).memory_bytes(engine) } else { 0 };
-        if is_near && engine != Engine::Memory && keys_sampled.elapsed() >= SAMPLE_MAX {
-            keys_bytes = long_keys_bytes(&handle);
-            keys_sampled = Instant::now();
-        }
+impl DataMemory {
+    /// Takes the first reading, so that no client meets a member without limits.
+    pub fn new(handle: MemberHandle, monitor: Monitor) -> DataMemory {
+        let config = handle.config();
+        METRICS.data.engine.in_use.with_label_values(&[config.engine.name()]).set(1);
 
-        let usage = MemoryUsage {
-            used_bytes: measured.unwrap_or(data_bytes + capacity.overhead_bytes),
-            traffic_bytes: measured.map_or(0, |_| admission.traffic_bytes()),
-            data_bytes,
-            is_large: data_bytes + keys_bytes > capacity.warning_bytes(),
-            has_garbage: handle.reader().inspect(|published| published.has_garbage),
+        let mut memory = DataMemory {
+            capacity: Capacity::new(&config),
+            handle,
+            monitor,
+            planner: MemoryPlanner::default(),
+            begun: Instant::now(),
+            data: None,
+            has_warned: false,
         };
+        memory.set_shares(memory.handle.admission().shares());
+        memory.take_reading();
+        memory
+    }
 
-        let room = planner.plan(begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX), usage);
+    pub async fn run(mut self) {
+        while self.monitor.readings.changed().await.is_ok() {
+            self.take_reading();
+        }
+    }
+
+    fn take_reading(&mut self) {
+        let Reading { shares, used_bytes } = *self.monitor.readings.borrow_and_update();
+        let before = self.handle.admission().shares();
+        if shares != before {
+            tracing::info!(
+                limit = shares.limit,
+                before = before.limit,
+                "the memory limit has changed"
+            );
+            self.set_shares(shares);
+        }
+
+        let limit = shares.limit.unwrap_or(u64::MAX);
+        let has_older_members = self.handle.peers.has_older_members();
+        let usage = self.usage(used_bytes, has_older_members);
+        self.report_data(usage.data_bytes);
+
+        let admission = self.handle.admission();
+        let now_ms = self.begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+        let room = self.planner.plan(now_ms, usage);
         if room != admission.memory_room() {
-            admission::memory::log_room(room, usage.used_bytes, limit);
+            memory::log_room(room, usage.used_bytes, limit);
         }
 
-        let unused_bytes = limit.saturating_sub(usage.used_bytes);
-        if unused_bytes < admission.unused_bytes() {
-            grown = Instant::now();
-        }
-        admission.set_memory(unused_bytes, room);
+        let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
+        admission.applying.set_room(self.planner.plan_applying(usage, prices));
+        admission.set_memory(limit.saturating_sub(usage.used_bytes), room);
         admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
-
-        let pause_min = if grown.elapsed() < SAMPLE_MIN { GROWING_SAMPLE_MIN } else { SAMPLE_MIN };
-        let pause = Duration::from_millis(unused_bytes / USE_BYTES_PER_MS);
-        sleep(pause.clamp(pause_min, SAMPLE_MAX)).await;
     }
-}
 
-/// The most that long keys add to the estimate for an index. The largest keyspace stands for all.
-fn long_keys_bytes(handle: &MemberHandle) -> u64 {
-    let all = handle.reader().engine_view();
-    let tenants = all.keyspaces().into_iter().map(|id| all.keyspace(id));
-    let view = tenants.fold(all.clone(), |a, b| {
-        std::cmp::max_by_key(a, b, |it| it.content_size().history.entries)
-    });
+    fn set_shares(&mut self, shares: Shares) {
+        let config = self.handle.config();
+        self.capacity = Capacity::within(&config, shares);
+        self.planner.set_limits(MemoryLimits {
+            limit_bytes: shares.limit.unwrap_or(u64::MAX),
+            reserve_bytes: shares.reserve,
+            capacity_bytes: self.capacity.bytes,
+        });
+        self.handle.admission().set_shares(shares);
 
-    let newest = view.newest().main;
-    let from = Version::first_of(Revision((newest.0 - i64::from(SAMPLED_CHANGES)).max(1)));
-    let mut lengths = Vec::new();
-    // The reads that matter report a damaged engine.
-    let _ = view.scan_changes(from, Version::first_of(newest.next()), &mut |change| {
-        lengths.push(change.record.key().len() as u64);
-        let is_enough = lengths.len() >= SAMPLED_CHANGES as usize;
-        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
+        let is_hidden = config.limits.memory.limit.is_none() && memory::may_be_hidden();
+        if is_hidden {
+            tracing::info!(
+                "this container has no memory limit; if its pod or task has one, state that with \
+                 --max-memory-bytes"
+            );
+        }
+        METRICS.data.memory_limit_unknown.set(is_hidden.into());
+        METRICS.data.memory_limit_bytes.set(signed(shares.limit.unwrap_or(0)));
+        METRICS.data.data_memory_max_bytes.set(signed(self.capacity.bytes));
+    }
 
-    let mean = lengths.iter().sum::<u64>().checked_div(lengths.len() as u64).unwrap_or(0);
-    DataSize::of(&*all).versions * mean.saturating_sub(ESTIMATED_KEY_BYTES)
+    /// Where the memory cannot be measured, an estimate counts.
+    fn usage(&mut self, measured: Option<u64>, has_older: bool) -> MemoryUsage {
+        let limit = self.handle.admission().shares().limit.unwrap_or(u64::MAX);
+        let is_near = measured.is_none_or(|used| used > limit / 4);
+
+        let DataMemory { handle, capacity, data, .. } = self;
+        data.take_if(|data| is_near || data.taken.elapsed() >= DATA_INTERVAL);
+        let DataSample { size, footprint, .. } = *data.get_or_insert_with(|| DataSample {
+            taken: Instant::now(),
+            size: data_size(handle),
+            footprint: Footprint::of_all(handle.reader()),
+        });
+
+        let engine = handle.config().engine;
+        let is_resident = engine == Engine::Memory;
+        let data_bytes = size.loaded_bytes(engine, footprint);
+        let leased_bytes = Prices::of(is_resident, false).of_deleting(footprint.leased_keys);
+        let superseded = size.versions.saturating_sub(footprint.live_keys);
+
+        MemoryUsage {
+            used_bytes: measured.unwrap_or(data_bytes + capacity.overhead_bytes),
+            traffic_bytes: measured.map_or(0, |_| handle.admission().traffic_bytes()),
+            data_bytes,
+            is_large: data_bytes + leased_bytes > capacity.warning_bytes(),
+            has_garbage: handle.reader().inspect(|published| published.has_garbage),
+            leased_bytes,
+            older_bytes: u64::from(has_older && !is_resident) * superseded * OLDER_VERSION_BYTES,
+            versions: size.versions,
+            live_keys: footprint.live_keys,
+        }
+    }
+
+    /// Warns long before writes are rejected.
+    fn report_data(&mut self, needed: u64) {
+        METRICS.data.data_memory_bytes.set(signed(needed));
+
+        let threshold = self.capacity.warning_bytes();
+        if needed > threshold && !self.has_warned {
+            let remedy = match self.handle.config().engine == Engine::Memory {
+                true => "compact, raise the memory limit, or restart with --engine=rocksdb",
+                false => "compact, or raise the memory limit",
+            };
+            tracing::warn!(
+                needed = size(needed),
+                capacity = size(self.capacity.bytes),
+                "the data is outgrowing the memory: {remedy}"
+            );
+        }
+        // Otherwise the warning would return after each compaction.
+        self.has_warned = needed > if self.has_warned { threshold / 4 * 3 } else { threshold };
+    }
 }
 
 /// Waits for `catching_up`, unless the entries of the leader outgrow the memory engine meanwhile.
@@ -146,7 +190,7 @@ pub async fn unless_too_large<T>(
     loop {
         let bytes = handle.reader().published().size.total_bytes;
         capacity.check_growing(bytes, || handle.reader().engine_view())?;
-        if let Ok(done) = tokio::time::timeout(PAUSE_MIN, &mut catching_up).await {
+        if let Ok(done) = tokio::time::timeout(CATCH_UP_PAUSE, &mut catching_up).await {
             return capacity.check(data_size(handle)).map(|()| done);
         }
     }
@@ -154,9 +198,4 @@ pub async fn unless_too_large<T>(
 
 fn data_size(handle: &MemberHandle) -> DataSize {
     DataSize::of(&*handle.reader().engine_view())
-}
-
-async fn pause(needed: u64, threshold: u64) {
-    let time = Duration::from_millis(needed.abs_diff(threshold) / GROWTH_BYTES_PER_MS);
-    sleep(time.clamp(PAUSE_MIN, PAUSE_MAX)).await;
 }

@@ -157,7 +157,7 @@ async fn stream(
     let mut pending = peers.0.pending_bytes.child().empty();
     let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
     let failures = METRICS.peers.receive_failures.with_label_values(&[&label(from)]);
-    peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
+    peers.take_handshake(from, &headers);
     drop(calling);
     if lane == "control" {
         // Scripts take this for the proof that this member still belongs to its cluster. An outgoing connection is none: its

@@ -23,7 +23,8 @@ const PEER_BODY_BYTES: usize = 256 << 10;
 /// The sending side. Dropping it ends the body.
 #[derive(Debug)]
 pub(super) struct LaneQueue {
-    bytes_max: usize,
+    /// Only its size counts, which follows the memory limit.
+    share: admission::Budget,
     messages: mpsc::UnboundedSender<Bytes>,
     queued_bytes: Arc<AtomicUsize>,
 }
@@ -42,18 +43,18 @@ pub(super) struct LaneBody {
 pub(super) fn new(
     sent_bytes: IntCounter,
     is_compressed: Arc<AtomicBool>,
-    share_bytes: u64,
+    share: admission::Budget,
 ) -> (LaneQueue, LaneBody) {
     let ((sender, messages), queued_bytes) = (mpsc::unbounded_channel(), Arc::default());
-    let bytes_max = usize::try_from(share_bytes).unwrap_or(usize::MAX).min(PEER_QUEUE_BYTES_MAX);
-    let queue = LaneQueue { bytes_max, messages: sender, queued_bytes: Arc::clone(&queued_bytes) };
+    let queue = LaneQueue { share, messages: sender, queued_bytes: Arc::clone(&queued_bytes) };
     (queue, LaneBody { messages, queued_bytes, sent_bytes, is_compressed, compressor: None })
 }
 
 impl LaneQueue {
     /// Queues a message; `false` if too much is waiting, or the connection has ended.
     pub(super) fn push(&self, message: Bytes) -> bool {
-        if self.queued_bytes.load(Ordering::Relaxed) > self.bytes_max {
+        let share_bytes = usize::try_from(self.share.max()).unwrap_or(usize::MAX);
+        if self.queued_bytes.load(Ordering::Relaxed) > share_bytes.min(PEER_QUEUE_BYTES_MAX) {
             return false;
         }
         // Counted before it is queued: the body subtracts what it takes, maybe at once.
@@ -102,7 +103,7 @@ async fn messages_wait_for_their_connection_within_a_limit() {
     use http_body_util::BodyExt as _;
 
     let sent_bytes = IntCounter::new("sent", "Bytes.").expect("a valid name");
-    let (queue, mut body) = new(sent_bytes.clone(), Arc::default(), 1000);
+    let (queue, mut body) = new(sent_bytes.clone(), Arc::default(), admission::Budget::new(1000));
     assert!(queue.push("a".into()) && queue.push(vec![0; 1000].into()));
     assert!(!queue.push("dropped".into()));
     assert_eq!(sent_bytes.get(), 0);
@@ -118,7 +119,7 @@ async fn a_chunk_of_several_messages_allocates_only_its_size() {
     use http_body_util::BodyExt as _;
 
     let sent_bytes = IntCounter::new("sent", "Bytes.").expect("a valid name");
-    let (queue, mut body) = new(sent_bytes, Arc::default(), u64::MAX);
+    let (queue, mut body) = new(sent_bytes, Arc::default(), admission::Budget::new(u64::MAX));
     assert!((0..3).all(|_| queue.push(vec![0; 12_000].into())));
     let chunk = body.frame().await.expect("a frame").expect("no error").into_data().expect("data");
     let chunk = chunk.try_into_mut().expect("nobody else has it");

@@ -183,7 +183,7 @@ fn new_queue(
     lane_queue::new(
         METRICS.peers.sent_bytes.with_label_values(&[&label(to)]),
         Arc::clone(is_compressed),
-        peers.0.queue_bytes_max,
+        peers.0.queue_budget.clone(),
     )
 }
 

@@ -38,7 +38,7 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 use super::Peers;
 use super::headers::{
     ACTIVE_LEVEL, CLUSTER, DATA_BYTES, DATA_VERSIONS, DIRECTORY, EPOCH_TERM, FROM, HIGHEST_LEVEL,
-    KNOWN_INDEX, VERSION,
+    KNOWN_INDEX, PACKED_HISTORY, VERSION,
 };
 use crate::capacity::DataSize;
 
@@ -256,6 +256,15 @@ impl Peers {
         });
     }
 
+    /// Takes the handshake with which a member has connected.
+    pub(super) fn take_handshake(&self, from: MemberId, headers: &HeaderMap) {
+        match headers.contains_key(PACKED_HISTORY) {
+            true => self.0.packing.lock().insert(from),
+            false => self.0.packing.lock().remove(&from),
+        };
+        self.report(ConsensusInput::Connected { from, handshake: read_handshake(headers) });
+    }
+
     /// Asks another member for its report; `None` if it does not respond.
     pub fn report_of(&self, member: MemberId) -> BoxFuture<'_, Option<ClusterReport>> {
         Box::pin(async move { self.ask_for_report(member).await?.of(self.0.cluster, member) })
@@ -281,7 +290,8 @@ pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
         .filter(|term| *term != 0)
         .map(|term| (EPOCH_TERM, term.to_string()));
     let directory = handshake.directory.map(|id| (DIRECTORY, format!("{:x}", id.0)));
-    headers(level.into_iter().chain(known).chain(epoch).chain(directory))
+    let packed = [(PACKED_HISTORY, "1".to_owned())];
+    headers(level.into_iter().chain(known).chain(epoch).chain(directory).chain(packed))
 }
 
 pub(super) fn read_handshake(headers: &HeaderMap) -> Handshake {

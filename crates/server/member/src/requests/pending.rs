@@ -1,8 +1,10 @@
 //! The requests that wait for the applier.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admission::ApplyReservation;
 use foldhash::HashMap;
 use replication::applier_timer::APPLIER_TURN_INTERVAL_MS;
 use replication::messages::{ProposalError, QueryReply};
@@ -19,15 +21,26 @@ use super::traced_commands::TracedCommands;
 pub(crate) const DEADLINE_CHECK_INTERVAL: Duration =
     Duration::from_millis(APPLIER_TURN_INTERVAL_MS);
 
+/// A command that has timed out may still be applied, so its memory stays reserved for so long.
+const LATE_COMMAND_MAX: Duration = Duration::from_secs(30);
+
 /// The reply channels of all requests at the applier. Replies are collected until [`PendingRequests::send_replies`].
 #[derive(Debug, Default)]
 pub(crate) struct PendingRequests {
     proposals: HashMap<RequestId, ReplySender<ProposalReply>>,
     queries: HashMap<RequestId, ReplySender<QueryReply>>,
+    reserved: HashMap<RequestId, ReservedMemory>,
     confirmed: Vec<ConfirmedReads>,
     /// Traced commands whose requests other members have received.
     traced: TracedCommands,
     batcher: ReplyBatcher,
+}
+
+/// What the applier will allocate for a command, whether or not its client still waits.
+#[derive(Debug)]
+struct ReservedMemory {
+    _memory: Arc<ApplyReservation>,
+    until: Instant,
 }
 
 /// Reads that the leader has confirmed: they may go on once this entry is applied.
@@ -39,7 +52,15 @@ struct ConfirmedReads {
 
 impl PendingRequests {
     /// Adds a command that waits for its result.
-    pub(crate) fn add_proposal(&mut self, request: RequestId, reply: ReplySender<ProposalReply>) {
+    pub(crate) fn add_proposal(
+        &mut self,
+        request: RequestId,
+        mut reply: ReplySender<ProposalReply>,
+    ) {
+        if let Some(memory) = reply.memory.take() {
+            let until = reply.due() + LATE_COMMAND_MAX;
+            self.reserved.insert(request, ReservedMemory { _memory: memory, until });
+        }
         self.proposals.insert(request, reply);
     }
 
@@ -73,6 +94,7 @@ impl PendingRequests {
         log: Option<LogTimes>,
         applied: Instant,
     ) {
+        self.reserved.remove(&result.request);
         if let Some(reply) = self.proposals.remove(&result.request) {
             let submitted = reply.submitted();
             if let Some(log) = &log {
@@ -104,6 +126,7 @@ impl PendingRequests {
 
     /// Refuses the request of a command that did not enter the log.
     pub(crate) fn refuse(&mut self, request: RequestId, why: ProposalError) {
+        self.reserved.remove(&request);
         if let Some(reply) = self.proposals.remove(&request) {
             let why = match why {
                 ProposalError::NoLeader | ProposalError::Unknown => RequestError::NoLeader,
@@ -118,11 +141,14 @@ impl PendingRequests {
     /// the removed queries and proposals. Visits all pending requests.
     pub(crate) fn expire(&mut self, now: Instant) -> BTreeSet<RequestId> {
         self.traced.expire(now);
+        self.reserved.retain(|_, reserved| now < reserved.until);
         self.time_out(Some(now))
     }
 
     /// The same for all requests: the applier will be busy with the installation of a snapshot.
     pub(crate) fn time_out_all(&mut self) -> BTreeSet<RequestId> {
+        // The snapshot contains their commands, or they wait behind it.
+        self.reserved.clear();
         self.time_out(None)
     }
 
@@ -164,6 +190,8 @@ impl PendingRequests {
 mod tests {
     use std::time::Duration;
 
+    use state::apply_memory::ApplyCost;
+
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(7);
@@ -181,6 +209,25 @@ mod tests {
         assert_eq!(pending.expire(Instant::now()), BTreeSet::from([2, 3].map(RequestId)));
         assert_eq!((pending.queries.len(), pending.proposals.len()), (1, 0));
         patient.try_recv().expect_err("it still waits");
+    }
+
+    #[test]
+    fn the_memory_of_a_deletion_stays_reserved_after_its_client_has_gone() {
+        let memory = admission::ApplyBudget::default().take(ApplyCost::default());
+        let memory = Arc::new(memory.expect("there is no limit"));
+        let (mut reply, gone) = ReplySender::new(PATIENCE);
+        reply.memory = Some(Arc::clone(&memory));
+
+        let mut pending = PendingRequests::default();
+        pending.add_proposal(RequestId(1), reply);
+        drop(gone);
+
+        let due = Instant::now() + PATIENCE;
+        pending.expire(due);
+        assert_eq!(Arc::strong_count(&memory), 2);
+
+        pending.expire(due + LATE_COMMAND_MAX);
+        assert_eq!(Arc::strong_count(&memory), 1);
     }
 
     #[test]

@@ -12,10 +12,12 @@
 //! wakes the tasks locally. A thread without a reply task (in tests) gets each reply directly.
 
 use std::cell::OnceCell;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
+use admission::ApplyReservation;
 use replication::messages::QueryReply;
 use state::apply::CommandReply;
 use telemetry::stages::CommandTimes;
@@ -68,6 +70,8 @@ pub struct ReplySender<T> {
     submitted: Instant,
     due: Instant,
     route: Option<ReplyRoute>,
+    /// See [`Proposer::memory`](crate::handle::Proposer::memory).
+    pub(crate) memory: Option<Arc<ApplyReservation>>,
 }
 
 impl<T> ReplySender<T> {
@@ -76,12 +80,16 @@ impl<T> ReplySender<T> {
     pub fn new(timeout: Duration) -> (ReplySender<T>, oneshot::Receiver<Result<T, RequestError>>) {
         let (request, answer) = oneshot::channel();
         let (submitted, route) = (Instant::now(), ReplyRoute::of_current_thread());
-        (ReplySender { request, submitted, due: submitted + timeout, route }, answer)
+        (ReplySender { request, submitted, due: submitted + timeout, route, memory: None }, answer)
     }
 
     /// When the channel was created.
     pub fn submitted(&self) -> Instant {
         self.submitted
+    }
+
+    pub(crate) fn due(&self) -> Instant {
+        self.due
     }
 
     /// Whether the deadline has passed or the client has gone.

@@ -210,6 +210,11 @@ impl WatchQueues {
         self.open(stream, queue);
     }
 
+    /// Follows a new memory limit.
+    pub fn set_shares(&mut self, shares: &Shares) {
+        self.limits.total_bytes = usize::try_from(shares.watch_events).unwrap_or(usize::MAX);
+    }
+
     /// Removes the queue of a stream that leaves the hub, and notes one that keeps up again.
     pub fn on_hub_input(&mut self, input: &HubInput) {
         match input {
@@ -224,7 +229,8 @@ impl WatchQueues {
             HubInput::Watch { .. }
             | HubInput::Unwatch { .. }
             | HubInput::Progress { .. }
-            | HubInput::FindChanges { .. } => {}
+            | HubInput::FindChanges { .. }
+            | HubInput::CaughtUp { .. } => {}
         }
     }
 

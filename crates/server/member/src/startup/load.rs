@@ -402,10 +402,7 @@ pub(super) fn consensus_config(config: &Config, data_dir: &DataDir) -> Result<co
     consensus.follower_log_bytes_max = config.log.follower_log_bytes_max;
     consensus.kept_log_bytes = config.log.kept_bytes;
 
-    // Entries wait in memory for a slow disk or applier. A follower takes more than a leader adds.
-    let waiting_bytes = admission::Shares::new(&config.limits).commands;
-    consensus.backlog_bytes_max = consensus.backlog_bytes_max.min(waiting_bytes);
-    consensus.queues.unapplied_bytes = consensus.queues.unapplied_bytes.min(waiting_bytes / 2);
+    consensus.fit_queues(admission::Shares::new(&config.limits).commands);
 
     if let Some(timeout) = config.raft.request {
         // A command must not be dropped while its client waits.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use admission::memory::Monitor;
 use anyhow::{Context as _, Result, anyhow, bail};
 use config::{Listeners, Loaded, Notice};
 use conventions::read_only;
@@ -125,6 +126,7 @@ fn run_in_group(
     let timeout = loaded.config.timeouts.stop;
     let work = move || {
         let control = Control {
+            memory: Monitor::start(loaded.config.limits, None).context("start a thread")?,
             stop: shared.stop.clone(),
             abort: shared.abort.clone(),
             reload: Arc::default(),

@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use admission::memory::Monitor;
 use anyhow::{Context as _, Result};
 use config::Loaded;
 use conventions::signals::catch;
@@ -40,6 +41,8 @@ pub(super) fn control(loaded: &Loaded, restarts: Restarts) -> Result<Control> {
         if is_caught.swap(true, Ordering::SeqCst) { Ok(()) } else { catch_stop(token.clone()) }
     });
     Ok(Control {
+        memory: Monitor::start(loaded.config.limits, Some(free_pages::release))
+            .context("start a thread")?,
         stop,
         abort: CancellationToken::new(),
         reload,

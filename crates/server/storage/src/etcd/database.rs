@@ -78,7 +78,7 @@ impl EtcdDatabase {
         Ok(self.database().owner()?.map(state::ClusterId))
     }
 
-    /// The size of the keys of all versions.
+    /// At least the size of all different keys.
     pub fn key_bytes(&self) -> u64 {
         self.history.key_bytes
     }
@@ -97,7 +97,7 @@ pub fn is_unused(file: impl ReadAt + 'static) -> Result<bool, EtcdError> {
     Ok(Database::open(file).map_err(Error::Read)?.applied_index()? == 0)
 }
 
-/// Also returns the size of all keys.
+/// Also returns [`EtcdDatabase::key_bytes`].
 fn check_history(
     database: &Database,
     totals: &mut HistoryTotals,
@@ -105,6 +105,7 @@ fn check_history(
 ) -> Result<(Revisions, u64), EtcdError> {
     let (mut last, mut was_marker) = (Version::first_of(Revision::FIRST), false);
     let (mut read_bytes, mut reported_bytes, mut key_bytes) = (0, 0, 0);
+    let compacted = database.compacted()?.unwrap_or(0);
     let revisions: Result<Revisions, EtcdError> = database.scan(|change| {
         let (version, entry) = (version_of(change), change.entry);
         // A put and a deletion have different keys, but never the same version. A marker is alone in its revision.
@@ -121,7 +122,10 @@ fn check_history(
         }
         if !change.is_marker() {
             let record = record_of(change)?;
-            key_bytes += record.key().len() as u64;
+            // A later put follows another version of its key.
+            if record.fields().version == 1 || version.main.0 <= compacted {
+                key_bytes += record.key().len() as u64;
+            }
             totals.add(&record);
         }
         Ok(())

@@ -9,11 +9,13 @@
 //! [`SegmentFiles`] is a trait so that tests can simulate a disk; see [`Names`].
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use replication::messages::SegmentId;
+use replication::wal::SegmentPart;
+use replication::wal::segment::HEADER_BYTES;
 use rustix::fs::Advice;
 
 use crate::files::preallocate;
@@ -38,6 +40,10 @@ pub(crate) trait SegmentFiles: Names {
     /// Reads a file that `read` has read before, from the page cache if possible.
     fn read_again(&self, name: &str) -> io::Result<Vec<u8>> {
         self.read(name)
+    }
+    /// The same for a part of it.
+    fn read_part(&self, name: &str, part: SegmentPart) -> io::Result<Vec<u8>> {
+        Ok(part.of(&self.read_again(name)?))
     }
     /// Whether a write into this file needs free space, unlike one into a file from `allocate`. Such a file is useless as a spare.
     fn copies_on_write(&self, _name: &str) -> bool {
@@ -152,6 +158,17 @@ impl SegmentFiles for Folder {
 
     fn read_again(&self, name: &str) -> io::Result<Vec<u8>> {
         fs::read(self.path.join(name))
+    }
+
+    fn read_part(&self, name: &str, part: SegmentPart) -> io::Result<Vec<u8>> {
+        let mut file = File::open(self.path.join(name))?;
+        let file_bytes = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        let mut bytes = Vec::with_capacity(file_bytes.min(HEADER_BYTES + part.bytes));
+
+        (&file).take(HEADER_BYTES as u64).read_to_end(&mut bytes)?;
+        file.seek(SeekFrom::Start(part.offset as u64))?;
+        file.take(part.bytes as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
     fn copies_on_write(&self, name: &str) -> bool {

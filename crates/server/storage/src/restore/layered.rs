@@ -46,6 +46,10 @@ impl Engine for LayeredEngine {
         self.added.commit(batch)
     }
 
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.commit(batch)
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         let (backup, added) = (Arc::clone(&self.backup), self.added.view());
         let (mut totals, later) = (HistoryTotals::of(&*backup), HistoryTotals::of(&*added));

@@ -2,6 +2,7 @@
 
 use state::engine::ContentSize;
 use state::engine::by_keyspace::ByKeyspace;
+use state::engine::steps::{CompleteHistory, StepMark};
 use state::{KeyspaceId, Version};
 
 /// Describes one keyspace.
@@ -9,6 +10,12 @@ use state::{KeyspaceId, Version};
 pub(super) struct Content {
     pub(super) size: ContentSize,
     pub(super) newest: Version,
+}
+
+impl Content {
+    pub(super) fn history(self) -> CompleteHistory {
+        CompleteHistory { newest: self.newest, size: self.size.history }
+    }
 }
 
 #[derive(Clone, Default)]
@@ -36,6 +43,13 @@ impl Contents {
         let bytes = content.size.entry_bytes();
         self.tenants_bytes = self.tenants_bytes - self.get(id).size.entry_bytes() + bytes;
         self.tenants.set(id, (bytes > 0).then_some(content));
+    }
+
+    /// Goes back to before the steps of an incomplete entry. Views show no newer change then.
+    pub(super) fn rewind(&mut self, mark: &StepMark) {
+        for (id, CompleteHistory { newest, size: history }) in mark.keyspaces() {
+            self.set(id, Content { size: ContentSize { history, ..self.get(id).size }, newest });
+        }
     }
 
     pub(super) fn tenants(&self) -> Vec<KeyspaceId> {

@@ -17,7 +17,7 @@ use state::LogIndex;
 use state::engine::EngineError;
 
 use super::layout::{CHANGES, FAMILIES, METADATA};
-use super::{RocksActivity, Shared, engine_error, read_back};
+use super::{RocksActivity, RocksOptions, Shared, engine_error, read_back};
 use crate::read_back::{Damage, Pace};
 use crate::volume::Reserve;
 
@@ -73,6 +73,19 @@ impl Flusher {
     /// The first damage that any read of this engine has found.
     pub fn damage(&self) -> Option<&Damage> {
         self.shared.damage.get()
+    }
+
+    /// Changes these two of the [`RocksOptions`] while the engine runs.
+    pub fn resize(&self, cache_bytes: u64, write_buffer_bytes: u64) {
+        let Shared { sizes, values, cache, .. } = &*self.shared;
+        let mut sizes = sizes.lock();
+        let new = RocksOptions { cache_bytes, write_buffer_bytes, ..sizes.clone() };
+
+        if new != *sizes {
+            values.resize(new.value_cache_bytes());
+            cache.iter().for_each(|cache| cache.resize(&new));
+            *sizes = new;
+        }
     }
 
     /// See [`RocksActivity`].

@@ -5,7 +5,7 @@
 //! | `history` | main, 8 bytes · `_` · sub, 8 bytes, and `t` at the end of a deletion | `mvccpb.KeyValue` |
 //! | `changes` | the same | `=`, CRC of the change, the same with the length of the value instead of the value |
 //! | `tables` | the table's prefix · key of the row | the row |
-//! | `default` | a name | format, owner, counts |
+//! | `default` | a name | format, owner, counts, steps |
 //!
 //! The keys of another keyspace than `default` begin with a [`Scope`], and so follow all those of `default`.
 //!
@@ -36,6 +36,9 @@ pub(super) const FORMAT: &[u8] = b"format";
 pub(super) const OWNER: &[u8] = b"owner";
 /// The number of changes in the history, and their bytes; 16 bytes. Each keyspace that has changes has one.
 pub(super) const COUNTS: &[u8] = b"counts";
+/// While an entry is incomplete: the format before it, 4 bytes, and the
+/// [mark](state::engine::steps::StepMark::encode).
+pub(super) const STEPS: &[u8] = b"steps";
 
 /// The first byte of a row of [`CHANGES`]. Rows of format 1 have no CRC and begin with the tag of the
 /// record's key, which is another byte.

@@ -4,14 +4,16 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{Cache, DB, Direction, ErrorKind, IteratorMode, WriteBatch, WriteOptions};
+use rocksdb::{DB, Direction, ErrorKind, IteratorMode, WriteBatch, WriteOptions};
 use state::engine::EngineError;
+use state::engine::steps::StepMark;
 use state::mvcc::history_key::HistoryKey;
 use state::schema::{Table, meta};
 use state::{ClusterId, KeyspaceId, LogIndex, MemberId, Version};
 
+use super::block_cache::BlockCache;
 use super::contents::{Content, Contents};
-use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, Scope, TABLES, row_key};
+use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, STEPS, Scope, TABLES, row_key};
 use super::options::RocksOptions;
 use super::rows::{Rows, TableRow};
 use crate::files::{FileError, check_writable, create_dir, names_in};
@@ -21,9 +23,11 @@ use crate::volume::Volume;
 ///
 /// Format 1 has no CRC in the rows of [`CHANGES`]. Its rows are not rewritten; their CRCs are computed
 /// from the history each time the engine is opened.
-const FORMAT_VERSION: u32 = 2;
-/// The format with keyspaces, and the newest one that this version can read.
+pub(super) const FORMAT_VERSION: u32 = 2;
+/// The format with keyspaces.
 pub(super) const KEYSPACES_FORMAT: u32 = 3;
+/// The format while an entry is incomplete, and the newest one that this version can read.
+pub(super) const STEPS_FORMAT: u32 = 4;
 
 /// The member that the data belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +53,7 @@ pub enum OpenError {
     #[error("{} contains a RocksDB database of another program: {reason}", path.display())]
     Foreign { path: PathBuf, reason: &'static str },
     #[error(
-        "{} has format {found}, and this version reads formats up to {KEYSPACES_FORMAT}: \
+        "{} has format {found}, and this version reads formats up to {STEPS_FORMAT}: \
          use the version that wrote it or a newer one",
         path.display()
     )]
@@ -89,6 +93,9 @@ pub(super) struct Opened {
     pub(super) contents: Contents,
     pub(super) rows: RowSizes,
     pub(super) has_keyspaces: bool,
+    pub(super) mark: StepMark,
+    /// `None` for files that are only read.
+    pub(super) cache: Option<BlockCache>,
 }
 
 pub(super) fn open(
@@ -103,15 +110,13 @@ pub(super) fn open(
     check_writable(&path.join("LOCK"))?;
     refuse_incomplete(path)?;
     let rocks = |source| OpenError::Rocks { path: path.to_path_buf(), source };
-    let cache = usize::try_from(options.block_cache_bytes()).unwrap_or(usize::MAX);
-    // Its look-ups take no lock. With 0, its table grows with the number of blocks.
-    let cache = Cache::new_hyper_clock_cache(cache, 0);
+    let cache = BlockCache::concurrent(options);
     let mut database = options.database(path, &cache).map_err(rocks)?;
     if options.has_full_size_files() {
         super::deletion_pace::set(&mut database).map_err(rocks)?;
     }
     let opening_bytes = opening_buffer_bytes(path, options);
-    let families = options.families(&database, &cache, opening_bytes, !rows.is_encrypted());
+    let families = options.families(&database, &cache.cache, opening_bytes, !rows.is_encrypted());
     let db = DB::open_cf_descriptors(&database, path, families).map_err(|error| {
         match error.kind() {
             // The message about column families that exist and that we did not name.
@@ -129,7 +134,7 @@ pub(super) fn open(
     if metadata.format(owner)? < Some(FORMAT_VERSION) {
         metadata.write_format(owner)?;
     }
-    read_metadata(db, path, owner, rows)
+    Ok(Opened { cache: Some(cache), ..read_metadata(db, path, owner, rows)? })
 }
 
 /// Opens the files without changing one. Returns `None` if nothing was ever flushed.
@@ -156,15 +161,14 @@ pub(super) fn open_existing(
     options: &RocksOptions,
     is_writable: bool,
 ) -> Result<DB, rocksdb::Error> {
-    let cache = usize::try_from(options.block_cache_bytes()).unwrap_or(usize::MAX);
-    let cache = Cache::new_lru_cache(cache);
+    let cache = BlockCache::plain(options);
     let mut database = options.database(path, &cache)?;
     database.create_if_missing(false);
     database.create_missing_column_families(false);
     database.set_avoid_unnecessary_blocking_io(false);
     database.set_disable_auto_compactions(true);
 
-    let families = options.families(&database, &cache, options.write_buffer_bytes, false);
+    let families = options.families(&database, &cache.cache, options.write_buffer_bytes, false);
     match is_writable {
         true => DB::open_cf_descriptors(&database, path, families),
         false => DB::open_cf_descriptors_read_only(&database, path, families, false),
@@ -178,13 +182,17 @@ pub(super) fn read_metadata(
     rows: &Rows,
 ) -> Result<Opened, OpenError> {
     let metadata = Metadata { path, db: &db, rows };
-    let has_keyspaces = metadata.format(owner)? == Some(KEYSPACES_FORMAT);
+    let (format, mark) = match metadata.format(owner)? {
+        Some(STEPS_FORMAT) => metadata.steps()?,
+        format => (format.unwrap_or(FORMAT_VERSION), StepMark::default()),
+    };
+    let has_keyspaces = format == KEYSPACES_FORMAT;
     let applied = metadata.applied()?;
     let mut found = metadata.histories()?;
     let rows = metadata.rows(&mut found)?;
     let mut contents = Contents::default();
     found.into_iter().for_each(|(id, content)| contents.set(id, content));
-    Ok(Opened { applied, contents, rows, has_keyspaces, db })
+    Ok(Opened { applied, contents, rows, has_keyspaces, mark, db, cache: None })
 }
 
 /// After a lack of space, RocksDB resumes only with room for a write buffer of the size that it was opened with. On a disk that is
@@ -238,7 +246,7 @@ impl Metadata<'_> {
         };
         let format = format[..].try_into().map_err(|_| foreign(self.path, "format"))?;
         let format = u32::from_be_bytes(format);
-        if format > KEYSPACES_FORMAT {
+        if format > STEPS_FORMAT {
             return Err(OpenError::Newer { path: self.path.to_path_buf(), found: format });
         }
         let row = self.db.get(OWNER).map_err(|error| self.rocks(error))?;
@@ -248,6 +256,13 @@ impl Metadata<'_> {
             return Err(OpenError::OtherOwner { path, found, wanted: owner });
         }
         Ok(Some(format))
+    }
+
+    /// The format that the files have without the steps, and their mark.
+    fn steps(&self) -> Result<(u32, StepMark), OpenError> {
+        let row = self.db.get(STEPS).map_err(|error| self.rocks(error))?.unwrap_or_default();
+        let (format, mark) = row.split_first_chunk().ok_or(self.damaged("steps"))?;
+        Ok((u32::from_be_bytes(*format), StepMark::decode(mark).ok_or(self.damaged("steps"))?))
     }
 
     fn reject_data(&self) -> Result<(), OpenError> {

@@ -14,9 +14,10 @@ use std::path::Path;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    Error, LogLevel, Options, WriteBufferManager,
+    Error, LogLevel, Options,
 };
 
+use super::block_cache::BlockCache;
 use super::layout::{CHANGES, HISTORY, METADATA, TABLES};
 use crate::limits::ROCKS_SYNC_BYTES;
 use crate::volume::btrfs;
@@ -103,7 +104,7 @@ impl RocksOptions {
         self.cache_bytes - self.value_cache_bytes()
     }
 
-    pub(super) fn database(&self, path: &Path, cache: &Cache) -> Result<Options, Error> {
+    pub(super) fn database(&self, path: &Path, cache: &BlockCache) -> Result<Options, Error> {
         // The crate has no function for these options. Parsing a string returns new options, so it
         // comes first.
         let closing = format!("avoid_flush_during_shutdown={}", !self.flush_at_close);
@@ -123,9 +124,7 @@ impl RocksOptions {
         // Only one thread writes.
         options.set_allow_concurrent_memtable_write(false);
         let buffers = size(self.write_buffer_bytes);
-        let manager =
-            WriteBufferManager::new_write_buffer_manager_with_cache(buffers, false, cache.clone());
-        options.set_write_buffer_manager(&manager);
+        options.set_write_buffer_manager(&cache.buffers);
         options.set_max_background_jobs(threads(self.background_jobs));
         // The syncs of the log on the same disk wait for dirty pages.
         options.set_bytes_per_sync(ROCKS_SYNC_BYTES);
@@ -229,7 +228,7 @@ impl RocksOptions {
     }
 }
 
-fn size(bytes: u64) -> usize {
+pub(super) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 

@@ -5,9 +5,10 @@
 
 use std::ops::ControlFlow;
 
-use rocksdb::{Cache, DB, ErrorKind, ReadOptions};
+use rocksdb::{DB, ErrorKind, ReadOptions};
 use state::engine::EngineError;
 
+use super::block_cache::BlockCache;
 use super::layout::FAMILIES;
 use super::{RocksOptions, Shared};
 use crate::read_back::{Pace, READ_BYTES, UncachedFile};
@@ -48,8 +49,9 @@ pub(super) fn check(shared: &Shared, pace: Pace<'_>) -> Result<(), EngineError> 
 }
 
 fn open(shared: &Shared) -> Result<DB, rocksdb::Error> {
-    let (path, cache) = (shared.folder.path(), Cache::new_lru_cache(CACHE_BYTES));
+    let path = shared.folder.path();
     let options = small_options();
+    let cache = BlockCache::plain(&options);
     let mut database = options.database(path, &cache)?;
     database.create_if_missing(false);
     database.create_missing_column_families(false);
@@ -57,7 +59,7 @@ fn open(shared: &Shared) -> Result<DB, rocksdb::Error> {
     database.set_use_direct_reads(
         UncachedFile::open(&path.join("CURRENT")).is_ok_and(|it| it.is_direct),
     );
-    let families = options.families(&database, &cache, options.write_buffer_bytes, false);
+    let families = options.families(&database, &cache.cache, options.write_buffer_bytes, false);
     // RocksDB takes a file that disappears while it opens for corruption.
     shared.db.disable_file_deletions()?;
     let opened = DB::open_cf_descriptors_read_only(&database, path, families, false);

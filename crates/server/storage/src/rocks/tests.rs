@@ -18,6 +18,7 @@ use crate::tests::error_chain::chain;
 
 mod file_sizes;
 mod full_disk;
+mod steps;
 mod transfers;
 
 const END: Version = Version { main: Revision::MAX, sub: u32::MAX };
@@ -479,10 +480,10 @@ fn an_engine_of_another_member_program_or_version_is_refused() {
     assert!(matches!(foreign.try_open(), Err(OpenError::Foreign { .. })));
 
     let engine = folder.open();
-    engine.shared.db.put(layout::FORMAT, 4_u32.to_be_bytes()).expect("no fault");
+    engine.shared.db.put(layout::FORMAT, 5_u32.to_be_bytes()).expect("no fault");
     engine.flusher().flush().expect("no fault");
     drop(engine);
-    assert!(matches!(folder.try_open(), Err(OpenError::Newer { found: 4, .. })));
+    assert!(matches!(folder.try_open(), Err(OpenError::Newer { found: 5, .. })));
 }
 
 #[test]

@@ -6,12 +6,14 @@
 //! ```
 //!
 //! Commits go on meanwhile. A flush is atomic, so the links have exactly the state at some entry, as the files do after a crash.
-//! The snapshot is that of this entry. [`crate::file_set`] has the bytes between the members.
+//! The snapshot is that of this entry. Links with the steps of an incomplete entry are made again,
+//! because older releases cannot read them. [`crate::file_set`] has the bytes between the members.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rocksdb::DB;
@@ -21,7 +23,7 @@ use state::engine::{Engine as _, EngineError, EngineSize};
 use state::schema::{Table, meta};
 
 use super::folder::EngineFolder;
-use super::layout::{FORMAT, OWNER, Scope, TABLES, row_key};
+use super::layout::{FORMAT, OWNER, STEPS, Scope, TABLES, row_key};
 use super::open::{self, KEYSPACES_FORMAT, Owner, decode_owner, encode_owner};
 use super::read_back::{self, Position};
 use super::rows::Rows;
@@ -36,6 +38,10 @@ const OUTGOING: &str = "outgoing-";
 const GARBAGE_FACTOR_MAX: u64 = 2;
 /// Free disk space that the links need, in write buffers: a flush must never fail for lack of room.
 const FREE_SPACE_BUFFERS: u64 = 4;
+
+/// The pause before links are made again, and how often. A large entry takes some seconds.
+const LINK_PAUSE: Duration = Duration::from_millis(200);
+const LINK_ATTEMPTS_MAX: usize = 100;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
@@ -70,12 +76,12 @@ impl Flusher {
 }
 
 fn link(source: Arc<Shared>, path: &Path, free_bytes_min: u64) -> Result<FileSet, Cause> {
-    Checkpoint::new(&source.db)?.create_checkpoint(path)?;
+    let db = link_between_entries(&source, path)?;
     let mut files = Vec::new();
     for name in names_in(path)? {
         files.extend(FileHead::new(&name, path.join(&name).metadata()?.len()));
     }
-    let (db, options) = (open_aside(path, false)?, read_back::small_options());
+    let options = read_back::small_options();
     let (owner, rows) = (owner_of(&db)?, Rows::new(None, options.compression));
     let opened = open::read_metadata(db, path, owner, &rows)?;
     let engine = RocksEngine::new(opened, EngineFolder::read_only(path), &options, rows);
@@ -90,6 +96,23 @@ fn link(source: Arc<Shared>, path: &Path, free_bytes_min: u64) -> Result<FileSet
     };
     let (view, path) = (engine.view(), path.to_path_buf());
     Ok(FileSet { view, path, files, check: Box::new(check), free_bytes_min })
+}
+
+fn link_between_entries(source: &Shared, path: &Path) -> Result<DB, Cause> {
+    for _ in 0..LINK_ATTEMPTS_MAX {
+        if source.db.get(STEPS)?.is_none() {
+            Checkpoint::new(&source.db)?.create_checkpoint(path)?;
+            let links = open_aside(path, false)?;
+            if links.get(STEPS)?.is_none() {
+                return Ok(links);
+            }
+
+            drop(links);
+            remove_durably(path)?;
+        }
+        std::thread::sleep(LINK_PAUSE);
+    }
+    Err("the engine is still in the middle of a large entry".into())
 }
 
 /// Removes the links that a crash has left. The caller has locked the engine in `path`.

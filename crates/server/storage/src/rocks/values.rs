@@ -48,6 +48,10 @@ impl Values {
         Values(Cache::with_options(options, ByBytes, hasher, lifecycle))
     }
 
+    pub(super) fn resize(&self, bytes_max: u64) {
+        self.0.set_capacity(bytes_max);
+    }
+
     /// The memory that it takes now.
     pub(super) fn bytes(&self) -> u64 {
         self.0.weight()

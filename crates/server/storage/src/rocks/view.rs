@@ -118,6 +118,8 @@ impl RocksView {
         versions: Range<Version>,
         visit: &mut VisitChange<'_>,
     ) -> Result<(), EngineError> {
+        // Files that are only read may have the steps of an incomplete entry.
+        let versions = versions.start..versions.end.min(self.newest.next());
         if versions.is_empty() {
             return Ok(());
         }

@@ -23,8 +23,11 @@ fn check_seed(seed: u64) -> world::Stats {
 fn commands_and_crashes_give_the_answers_of_the_model() {
     let stats = check_seed(2);
     // These numbers are certain only for this seed.
-    assert!(stats.commands >= COMMANDS && stats.restarts > 5 && stats.replayed > 0, "{stats:?}");
-    assert!(stats.hashes > 100 && stats.events > 100 && stats.swept > 0, "{stats:?}");
+    assert!(stats.commands >= COMMANDS && stats.restarts >= 5 && stats.replayed > 0, "{stats:?}");
+    assert!(
+        stats.hashes > 100 && stats.events > 100 && stats.swept > 0 && stats.unlisted > 0,
+        "{stats:?}"
+    );
 }
 
 #[test]

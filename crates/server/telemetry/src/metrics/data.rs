@@ -67,6 +67,8 @@ metrics! {
             "Memory of the process that the kernel cannot take back."),
         pub memory_limit_bytes: IntGauge = gauge("metastore_memory_limit_bytes",
             "Memory that the process may use."),
+        pub memory_limit_unknown: IntGauge = gauge("metastore_memory_limit_unknown",
+            "Whether the container has no memory limit, and cannot see that of its pod or task."),
         pub engine: EngineMetrics = with(EngineMetrics::new),
         memory: IntGaugeVec = gauges("metastore_memory_bytes", &["owner"],
             "Memory by what it is used for."),

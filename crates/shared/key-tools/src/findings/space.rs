@@ -163,6 +163,9 @@ fn find_tenant_alarms(metrics: &Metrics, found: &mut Found) {
     }
 }
 
+/// A member that uses less fits any limit that it may not see.
+const SMALL_POD_BYTES: f64 = 100e6;
+
 fn find_memory(Report { name, metrics, .. }: &Report, found: &mut Found) {
     let capacity = metrics.value("metastore_data_memory_max_bytes").filter(|it| *it > 0.0);
     let bytes = metrics.value("metastore_data_memory_bytes").zip(capacity);
@@ -187,6 +190,15 @@ fn find_memory(Report { name, metrics, .. }: &Report, found: &mut Found) {
             Kind::Memory,
             what,
             "Reduce the largest part, or add memory: docs/operations/out-of-space.md#full-memory",
+        );
+    }
+
+    if used > SMALL_POD_BYTES && metrics.value("metastore_memory_limit_unknown") == Some(1.0) {
+        let what = format!("{name} sees no memory limit, but its pod or task may have one");
+        found.add(
+            Kind::Memory,
+            what,
+            "Give the container a limit, or state it with `--max-memory-bytes`: docs/operations/sizing.md#memory",
         );
     }
 }

@@ -1,164 +1,195 @@
-//! A leaf whose keys are rows of a [`Block`]. Only a key with several versions, or a deleted one, also has a slot.
+//! A leaf whose keys are rows of a [`Block`], with their [later versions](crate::index::later) in a
+//! second block.
 //!
 //! ```text
-//! create ─▶ row ── update, delete ──▶ row and slot ── the sweep leaves one put ──▶ row
+//! create ─▶ row ── update, delete ──▶ row and later versions ── sweep ──▶ row, or nothing
 //! ```
 //!
-//! Both steps edit a copy of the leaf. An older tree keeps its row, or a slot that gets no further versions. That is correct,
+//! Each step edits a copy of the leaf. An older tree lacks the newer versions. That is correct,
 //! because it serves only revisions from before the step.
-
-use std::ops::Range;
 
 use triomphe::Arc;
 
-use super::{Leaf, Split, below, has_bit, insert_bit, remove_bit, set_bit};
+use super::{Leaf, Split, below, has_bit, insert_bit, set_bit};
+use crate::index::Forgotten;
 use crate::index::block::{BLOCK_BYTES_FULL, Block, ROWS_MAX};
-use crate::index::entry::{Entry, Slot};
-use crate::index::rows::{Row, Rows, push_details};
-use crate::record::{Record, RecordKind, Summary};
+use crate::index::later::LaterVersions;
+use crate::index::rows::{Details, Row};
+use crate::index::tree::TreeBytes;
+use crate::index::versions::{DroppedVersions, Versions, VersionsBuilder};
+use crate::types::Revision;
 
 const _: () = assert!(ROWS_MAX + 1 < 64, "one bit each, and room to shift past the last");
 
+/// A leaf and the reference counts of it and its rows.
+const LEAF_BYTES: usize = size_of::<PackedLeaf>() + 2 * size_of::<usize>();
+
 #[derive(Clone, Debug)]
 pub(in crate::index) struct PackedLeaf {
-    /// Bit `i` is set if key `i` exists. Each key without a slot does.
+    /// Bit `i` is set if key `i` exists.
     pub(super) live: u64,
-    /// Bit `i` is set if key `i` has a slot. The details in its row are outdated then.
-    slotted: u64,
-    /// One for each bit of `slotted`.
-    pub(super) slots: Vec<Slot>,
-    pub(super) block: Block,
+    /// A sweep below this revision finds nothing here.
+    pub(super) garbage_from: Revision,
+    pub(in crate::index) block: Block,
+    later: LaterVersions,
 }
 
 impl PackedLeaf {
     pub(super) fn empty() -> PackedLeaf {
-        PackedLeaf::new(Block::of(&[]))
+        PackedLeaf::of_live_keys(Block::of(&[]))
     }
 
-    /// A leaf of live keys.
-    pub(in crate::index) fn new(block: Block) -> PackedLeaf {
-        PackedLeaf { live: below(block.len()), slotted: 0, slots: Vec::new(), block }
+    /// A leaf of keys with one put each.
+    pub(in crate::index) fn of_live_keys(block: Block) -> PackedLeaf {
+        let later = LaterVersions::default();
+        PackedLeaf { live: below(block.len()), garbage_from: Revision::MAX, block, later }
     }
 
-    pub(super) fn make_mut(this: &mut Arc<PackedLeaf>) -> &mut PackedLeaf {
-        if !this.is_unique() {
-            Slot::read_ahead(&this.slots);
+    /// A leaf whose rows have these versions.
+    pub(in crate::index) fn new(
+        block: Block,
+        versions: &[Versions<'_>],
+        garbage_from: Revision,
+    ) -> PackedLeaf {
+        let is_live = versions.iter().rev().map(|it| it.newest().is_put());
+        let live = is_live.fold(0, |bits, is_live| bits << 1 | u64::from(is_live));
+        PackedLeaf { live, garbage_from, block, later: LaterVersions::of(versions) }
+    }
+
+    #[inline]
+    pub(in crate::index) fn is_live(&self, i: usize) -> bool {
+        has_bit(self.live, i)
+    }
+
+    #[inline]
+    pub(in crate::index) fn versions(&self, i: usize) -> Versions<'_> {
+        let (later, chunk) = self.later.get(i);
+        Versions { row: self.block.short_row(i).details, chunk, later }
+    }
+
+    /// Its memory without the chunks.
+    pub(in crate::index) fn size_bytes(&self) -> usize {
+        LEAF_BYTES + self.block.size_bytes() + self.later.size_bytes()
+    }
+
+    /// Adds the newest version of a key, and sets `superseded` to the put that it supersedes.
+    pub(super) fn add(
+        &mut self,
+        row: Row<'_>,
+        superseded: &mut Option<Forgotten>,
+        bytes: &mut TreeBytes,
+    ) -> Option<Split<Leaf>> {
+        let found = self.block.find(row.key);
+        if !row.details.is_put() || found.is_ok() {
+            self.garbage_from = self.garbage_from.min(row.details.revision());
         }
-        Arc::make_mut(this)
+
+        let i = match found {
+            Ok(i) => i,
+            Err(i) => return self.insert(i, row, bytes),
+        };
+        let versions = self.versions(i);
+        *superseded = self.is_live(i).then(|| versions.newest().describe(row.key.len()));
+
+        let chunk = versions.chunk_before(row.details, bytes);
+        self.set_later(self.later.with(i, row.details.bytes(), chunk), bytes);
+        set_bit(&mut self.live, i, row.details.is_put());
+        None
     }
 
-    pub(super) fn entry(&self, i: usize) -> Entry<'_> {
-        if !has_bit(self.slotted, i) {
-            return Entry::Packed { block: &self.block, at: i };
+    fn insert(&mut self, i: usize, row: Row<'_>, bytes: &mut TreeBytes) -> Option<Split<Leaf>> {
+        self.set_block(self.block.with(i, row), bytes);
+        if let Some(later) = self.later.with_new_key(i) {
+            self.set_later(later, bytes);
         }
-        Entry::Slot { slot: &self.slots[self.slots_below(i)], live: has_bit(self.live, i) }
-    }
+        insert_bit(&mut self.live, i, row.details.is_put());
 
-    pub(super) fn read_ahead(&self, keys: Range<usize>) {
-        Slot::read_ahead(&self.slots[self.slots_below(keys.start)..self.slots_below(keys.end)]);
-    }
-
-    pub(super) fn set(&mut self, record: Record) -> Option<Split<Leaf>> {
-        match self.block.find(record.key()) {
-            Ok(i) => {
-                self.set_slot(i, record);
-                None
-            }
-            Err(i) => self.insert(i, record),
-        }
-    }
-
-    /// Makes `record` the newest version of key `i`.
-    pub(in crate::index) fn set_slot(&mut self, i: usize, record: Record) {
-        set_bit(&mut self.live, i, record.is_put());
-        let at = self.slots_below(i);
-        if has_bit(self.slotted, i) {
-            self.slots[at].newest().replace(Some(record));
-        } else {
-            self.slots.insert(at, Slot::new(record));
-            set_bit(&mut self.slotted, i, true);
-        }
-    }
-
-    fn insert(&mut self, i: usize, record: Record) -> Option<Split<Leaf>> {
-        let mut details = Vec::with_capacity(32);
-        push_details(&mut details, &Summary::of(&record));
-        self.block = self.block.with(i, Row { key: record.key(), details: &details });
-        insert_bit(&mut self.live, i, true);
-        insert_bit(&mut self.slotted, i, false);
-        if !fits_row(&record) {
-            self.set_slot(i, record);
-        }
         let len = self.block.len();
         let is_full = len > ROWS_MAX || (len > 1 && self.block.size_bytes() > BLOCK_BYTES_FULL);
-        is_full.then(|| self.split(i + 1 == len))
+        is_full.then(|| self.split(i + 1 == len, bytes))
     }
 
-    fn split(&mut self, append: bool) -> Split<Leaf> {
+    fn split(&mut self, append: bool, bytes: &mut TreeBytes) -> Split<Leaf> {
         let rows = self.block.unpack();
         let rows = rows.to_vec();
+        let versions = self.all_versions();
+
         // Ascending keys fill leaf after leaf.
         let at = if append { rows.len() - 1 } else { rows.len() / 2 };
-        let right = PackedLeaf {
-            live: self.live >> at,
-            slotted: self.slotted >> at,
-            slots: self.slots.split_off(self.slots_below(at)),
-            block: Block::of(&rows[at..]),
-        };
-        self.live &= below(at);
-        self.slotted &= below(at);
-        self.block = Block::of(&rows[..at]);
+        let [left, right] = [0..at, at..rows.len()].map(|half| {
+            PackedLeaf::new(Block::of(&rows[half.clone()]), &versions[half], self.garbage_from)
+        });
+
+        self.replace(left, bytes);
+        bytes.add(right.size_bytes());
         Split::new(rows[at - 1].key, rows[at].key, Leaf::Packed(Arc::new(right)), append)
     }
 
-    /// Removes a key that is not live, and so has a slot.
-    pub(super) fn remove(&mut self, i: usize) {
-        assert!(!has_bit(self.live, i), "key {i} of the leaf is live");
-        self.slots.remove(self.slots_below(i));
-        remove_bit(&mut self.live, i);
-        remove_bit(&mut self.slotted, i);
-        self.block = self.block.without(i);
-    }
-
-    pub(super) fn pack(&mut self) {
-        let (mut positions, mut newest) = (Vec::new(), Rows::default());
-        let mut unseen = self.slotted;
-        self.slots.retain(|slot| {
-            let i = unseen.trailing_zeros() as usize;
-            set_bit(&mut unseen, i, false);
-            let Some(record) = slot.newest().get().filter(fits_row) else { return true };
-            positions.push(i);
-            newest.push_change(&Summary::of(&record));
-            false
-        });
-        self.slots.shrink_to_fit();
-        let rows = self.block.unpack();
-        let mut rows = rows.to_vec();
-        for (i, row) in positions.into_iter().zip(newest.to_vec()) {
-            rows[i] = row;
-            set_bit(&mut self.slotted, i, false);
+    /// Moves the versions that no reader at `lowest_read` or above sees to `dropped`, and removes
+    /// the keys that have no other.
+    pub(super) fn sweep(
+        &mut self,
+        lowest_read: Revision,
+        dropped: &mut DroppedVersions,
+        bytes: &mut TreeBytes,
+    ) {
+        let mut garbage_from = Revision::MAX;
+        let mut swept = Vec::new();
+        // `dropped` is a stack, and the engine is fastest with ascending versions.
+        for i in (0..self.block.len()).rev().filter(|i| self.later.has(*i) || !self.is_live(*i)) {
+            let mut key = VersionsBuilder::from(self.versions(i));
+            let key_bytes = self.block.key_parts(i).iter().map(|part| part.len()).sum();
+            garbage_from = garbage_from.min(key.sweep(lowest_read, key_bytes, dropped, bytes));
+            swept.push((i, key));
         }
-        self.block = Block::of(&rows);
+
+        let mut swept = swept.iter().rev().peekable();
+        let kept = (0..self.block.len()).map(|i| match swept.next_if(|(at, _)| *at == i) {
+            Some((_, key)) => key.versions(),
+            None => Some(self.versions(i)),
+        });
+        let kept: Vec<Option<Versions<'_>>> = kept.collect();
+
+        let details: Vec<Option<Details<'_>>> = kept.iter().map(|it| Some((*it)?.row)).collect();
+        let block = self.block.with_details(&details);
+        let kept: Vec<Versions<'_>> = kept.into_iter().flatten().collect();
+        self.replace(PackedLeaf::new(block, &kept, garbage_from), bytes);
     }
 
     pub(super) fn has_room_for(&self, right: &PackedLeaf) -> bool {
         self.block.unpacked_bytes() + right.block.unpacked_bytes() <= BLOCK_BYTES_FULL
     }
 
-    pub(super) fn merge(&mut self, right: &PackedLeaf) {
-        self.live |= right.live << self.block.len();
-        self.slotted |= right.slotted << self.block.len();
-        self.slots.extend_from_slice(&right.slots);
-        let (mine, theirs) = (self.block.unpack(), right.block.unpack());
-        self.block = Block::of(&[mine.to_vec(), theirs.to_vec()].concat());
+    pub(super) fn merge(&mut self, right: &PackedLeaf, bytes: &mut TreeBytes) {
+        let rows = [self.block.unpack(), right.block.unpack()];
+        let block = Block::of(&[rows[0].to_vec(), rows[1].to_vec()].concat());
+        let versions = [self.all_versions(), right.all_versions()].concat();
+        let merged = PackedLeaf::new(block, &versions, self.garbage_from.min(right.garbage_from));
+
+        self.replace(merged, bytes);
+        bytes.remove(right.size_bytes(), true);
     }
 
-    fn slots_below(&self, i: usize) -> usize {
-        (self.slotted & below(i)).count_ones() as usize
+    fn all_versions(&self) -> Vec<Versions<'_>> {
+        (0..self.block.len()).map(|i| self.versions(i)).collect()
     }
-}
 
-/// Whether a row says everything about the key whose newest version this is.
-fn fits_row(record: &Record) -> bool {
-    record.kind() == RecordKind::Stored && record.previous().is_none()
+    fn replace(&mut self, leaf: PackedLeaf, bytes: &mut TreeBytes) {
+        self.live = leaf.live;
+        self.garbage_from = leaf.garbage_from;
+        self.set_block(leaf.block, bytes);
+        self.set_later(leaf.later, bytes);
+    }
+
+    fn set_block(&mut self, block: Block, bytes: &mut TreeBytes) {
+        bytes.add(block.size_bytes());
+        bytes.remove(self.block.size_bytes(), self.block.is_shared());
+        self.block = block;
+    }
+
+    fn set_later(&mut self, later: LaterVersions, bytes: &mut TreeBytes) {
+        bytes.add(later.size_bytes());
+        bytes.remove(self.later.size_bytes(), self.later.is_shared());
+        self.later = later;
+    }
 }

@@ -44,7 +44,7 @@ impl Run {
             let row = rows.get(place.row as usize);
             next.push(row);
             bytes += row.key.len();
-            is_leaf &= row.is_put() && !place.is_superseded;
+            is_leaf &= row.details.is_put() && !place.is_superseded;
             if next.len() == ROWS_MAX || bytes >= BLOCK_BYTES_FULL || i + 1 == places.len() {
                 blocks.push_back(RunBlock { block: Block::of(&next), is_leaf });
                 next.clear();

@@ -21,6 +21,8 @@ use crate::consensus::{Consensus, Emit};
 /// Bytes of old entries read from disk at once for a member that is behind: several messages, because one read is answered
 /// before the next begins.
 const FETCH_BYTES_MAX: u64 = 4 << 20;
+/// The same for a leader that is short of memory: one message.
+const FETCH_BYTES_MIN: u64 = 1 << 20;
 
 /// The longest log that a member without entries applies from its beginning. A snapshot has no more data than the whole log, and
 /// is installed faster.
@@ -42,7 +44,8 @@ impl Consensus {
             emit(ConsensusOutput::Fetch(LogRange {
                 low: wanted.low,
                 high: wanted.high,
-                bytes_max: FETCH_BYTES_MAX,
+                bytes_max: (self.config.backlog_bytes_max / 4)
+                    .clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX),
                 segments: self.writer.segments_from(wanted.low),
                 terms: self.raw.raft.store().terms().clone(),
             }));

@@ -48,7 +48,7 @@ const CACHED_LOG_BYTES: u64 = 4 << 20;
 const FOLLOWER_LOG_BYTES_MAX: u64 = 1 << 30;
 /// Bytes of entries that a follower takes before they are durable and applied. Further ones are dropped as if they were lost,
 /// and the leader sends them again: its own limit counts messages, not what they need here.
-const BACKLOG_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const BACKLOG_BYTES_MAX: u64 = 256 << 20;
 
 /// The settings of a member. [`crate::limits`] has the defaults and their reasons.
 #[derive(Clone, Debug)]

@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 use triomphe::Arc;
 
 use super::checksum::Checksum;
+use super::distance::usual_sub;
 use crate::engine::cow_tree::{CowTree, Keyed};
 use crate::mvcc::history_key::HistoryKey;
 use crate::mvcc::record::wire::{read_varint, write_varint};
@@ -148,11 +149,6 @@ impl Chunk {
             Some(ChangeSum { version, is_put: size & 2 != 0, wire_bytes: size >> 2, crc })
         })
     }
-}
-
-/// The sub of the change after `last`, unless a compaction has removed others between them.
-fn usual_sub(last: Version, distance: u64) -> u32 {
-    if distance == 0 { last.sub.wrapping_add(1) } else { 0 }
 }
 
 impl Keyed for Arc<Chunk> {

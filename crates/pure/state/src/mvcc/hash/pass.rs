@@ -5,8 +5,8 @@
 //! add:  changes, without those at or below the compacted revision ─▶ crc
 //! ```
 //!
-//! A reader takes one step without a limit. The writer, who computes the hash of each compaction, takes
-//! short ones between two turns, and copies the checksums that the compaction keeps on the way.
+//! A reader takes long steps. The writer, who computes the hash of each compaction, takes short
+//! ones between two turns, and copies the checksums that the compaction keeps on the way.
 
 use std::ops::ControlFlow;
 
@@ -14,6 +14,9 @@ use super::SEED;
 use super::sorted_runs::SortedRuns;
 use super::sums::{HistorySums, SumsPart};
 use crate::types::{Revision, Version};
+
+/// The entries in a step of a reader. They are unpacked meanwhile.
+const READER_CHANGES_PER_STEP: usize = 1 << 16;
 
 /// A hash that is being computed. It has its own copy of the checksums, which never changes.
 pub(super) struct HashPass {
@@ -81,7 +84,7 @@ impl HashPass {
     /// Computes the hash in one go.
     pub(super) fn run(mut self) -> u32 {
         loop {
-            if let Some(hash) = self.step(usize::MAX) {
+            if let Some(hash) = self.step(READER_CHANGES_PER_STEP) {
                 return hash;
             }
         }
@@ -122,21 +125,28 @@ impl HashPass {
         }
         let (from, mut left, mut is_complete) = (self.next, changes_max, true);
         let mut hidden = Vec::new();
-        self.sums.scan_superseded(from, &mut |entry| {
+        self.sums.scan_superseded(from, &mut |chunk| {
             if left == 0 {
-                (self.next, is_complete) = (entry.by(), false);
+                (self.next, is_complete) = (chunk.first, false);
                 return ControlFlow::Break(());
             }
-            left -= 1;
-            let version = entry.version();
-            if entry.by().main > self.visible_at {
+            if chunk.first.main > self.visible_at {
                 let Some(kept) = &mut self.kept else { return ControlFlow::Break(()) };
-                kept.superseded.insert(*entry);
-            } else if version.main <= hidden_max {
-                hidden.push(version);
-            } else {
-                // `add` counts it like all puts above the compacted revision.
-                self.live -= 1;
+                kept.superseded.push_chunk(chunk.clone());
+                left -= 1;
+                return ControlFlow::Continue(());
+            }
+
+            for entry in chunk.entries() {
+                left = left.saturating_sub(1);
+                if entry.by.main > self.visible_at {
+                    self.kept.iter_mut().for_each(|kept| kept.superseded.push(entry));
+                } else if entry.put.main <= hidden_max {
+                    hidden.push(entry.put);
+                } else {
+                    // `add` counts it like all puts above the compacted revision.
+                    self.live -= 1;
+                }
             }
             ControlFlow::Continue(())
         });

@@ -15,14 +15,13 @@
 //! [ kept by the last ][ later ]  ─ begin ─▶  [ .. ][ .. ][ later ]  ─ finish ─▶  [ kept ][ later ]
 //! ```
 
-use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use arrayvec::ArrayVec;
 use triomphe::Arc;
 
 use super::chunks::{ChangeSum, Chunk, Chunks};
-use crate::engine::cow_tree::{CowTree, Keyed};
+use super::superseded::{Superseded, SupersededChunk, SupersededList};
 use crate::mvcc::history_key::HistoryKey;
 use crate::types::{Revision, Version};
 
@@ -40,20 +39,8 @@ pub(super) struct HistorySums {
 #[derive(Clone, Default)]
 pub(super) struct SumsPart {
     pub(super) changes: Chunks,
-    /// By the superseding change.
-    pub(super) superseded: CowTree<Superseded>,
+    pub(super) superseded: SupersededList,
 }
-
-/// A put that was the newest version of its key until another change came.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Superseded {
-    main: Revision,
-    by_main: Revision,
-    sub: u32,
-    by_sub: u32,
-}
-
-const _: () = assert!(size_of::<Superseded>() == 24);
 
 impl Default for HistorySums {
     fn default() -> HistorySums {
@@ -69,8 +56,7 @@ impl HistorySums {
 
     /// Notes that the change `by` has superseded a put. Such changes arrive in ascending order.
     pub(super) fn supersede(&mut self, put: Version, by: Version) {
-        let entry = Superseded { main: put.main, sub: put.sub, by_main: by.main, by_sub: by.sub };
-        self.newest().superseded.insert(entry);
+        self.newest().superseded.push(Superseded { put, by });
     }
 
     /// Adds a put without bytes, which nothing supersedes.
@@ -117,37 +103,13 @@ impl HistorySums {
             self.parts.iter().try_for_each(|part| part.changes.scan(from, visit));
     }
 
-    /// Visits the superseded puts, in order of the changes that superseded them, from `from` on.
+    /// The same for the superseded puts, in order of the changes that superseded them.
     pub(super) fn scan_superseded(
         &self,
         from: Version,
-        visit: &mut dyn FnMut(&Superseded) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(&Arc<SupersededChunk>) -> ControlFlow<()>,
     ) {
         let _: ControlFlow<()> =
-            self.parts.iter().try_for_each(|part| part.superseded.scan(&from, visit));
-    }
-}
-
-impl Superseded {
-    pub(super) fn version(&self) -> Version {
-        Version { main: self.main, sub: self.sub }
-    }
-
-    /// The change that came after it.
-    pub(super) fn by(&self) -> Version {
-        Version { main: self.by_main, sub: self.by_sub }
-    }
-}
-
-impl Keyed for Superseded {
-    type Key = Version;
-    type Separator = Version;
-
-    fn compare(&self, key: &Version) -> Ordering {
-        self.by().cmp(key)
-    }
-
-    fn separator(&self) -> Version {
-        self.by()
+            self.parts.iter().try_for_each(|part| part.superseded.scan(from, visit));
     }
 }

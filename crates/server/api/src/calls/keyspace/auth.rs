@@ -287,7 +287,7 @@ impl KeyspaceApi {
     /// The names of all users, sorted.
     pub async fn user_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
         let auth = self.read_auth(caller, AuthRead::UserList).await?;
-        Ok(self.reply(auth.user_names().map(str::to_owned).collect()))
+        Ok(self.reply(auth.user_names().map(|name| name.to_string()).collect()))
     }
 
     pub async fn user_grant_role(
@@ -338,7 +338,7 @@ impl KeyspaceApi {
     /// The names of all roles, sorted.
     pub async fn role_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
         let auth = self.read_auth(caller, AuthRead::RoleList).await?;
-        Ok(self.reply(auth.role_names().map(str::to_owned).collect()))
+        Ok(self.reply(auth.role_names().map(|name| name.to_string()).collect()))
     }
 
     pub async fn role_grant_permission(

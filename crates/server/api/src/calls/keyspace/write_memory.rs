@@ -1,16 +1,18 @@
 //! Checks that the member has the memory for a write, before that enters the log.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use admission::Reservation;
 use futures_util::future::BoxFuture;
+use state::apply_memory;
 use state::command::Operation;
 use state::memory_room::MemoryRoom;
 use state::outcome::{AlarmMember, AlarmType};
 use tokio::time::{Instant, sleep};
 
 use crate::access::authorize::Authorized;
-use crate::error::{no_memory, too_large_for_memory};
+use crate::access::store::ApplyMemory;
+use crate::error::{deletion_too_large, no_memory, too_large_for_memory};
 use crate::{EtcdError, KeyspaceApi, Result};
 
 /// How long new data waits for memory: longer than the alarm takes, and shorter than etcdctl waits.
@@ -48,22 +50,45 @@ impl KeyspaceApi {
         matches!(self.shared.admission.memory_room(), MemoryRoom::Full | MemoryRoom::Stuck)
     }
 
+    /// Deletions of single keys add up too, but the reserve has room for them until the next sample.
+    pub(crate) fn needs_apply_memory(&self, operation: &Operation) -> bool {
+        apply_memory::may_be_large(operation)
+            || self.shared.admission.memory_room() != MemoryRoom::Enough
+                && apply_memory::may_delete(operation)
+    }
+
     /// Once in the log, a command that does not fit would end all members, and each restart too.
     pub(crate) fn reserve_for_applier(
         &self,
         operation: &Authorized<Operation>,
-    ) -> BoxFuture<'_, Result<Reservation>> {
-        let estimate = self.store.apply_bytes(operation);
+    ) -> BoxFuture<'_, Result<ApplyMemory>> {
+        let budget = &self.shared.admission.applying;
+        let estimate = budget.prices().map(|prices| self.store.apply_cost(operation, prices));
 
         Box::pin(async move {
-            let bytes = match self.read_at_once(|budget, _| estimate(budget)) {
-                Some(bytes) => bytes?,
+            let Some(estimate) = estimate else { return Ok(None) };
+            let cost = match self.read_at_once(|budget, _| estimate(budget)) {
+                Some(cost) => cost?,
                 None => self.shared.readers.run_boxed(estimate).await??,
             };
 
-            let budget = &self.shared.admission.applying;
-            let refusal = || if budget.taken() == 0 { too_large_for_memory() } else { no_memory() };
-            budget.take(bytes).ok_or_else(refusal)
+            let deadline = Instant::now() + WAIT_MAX;
+            loop {
+                let refusal = match budget.take(cost) {
+                    Ok(reservation) => return Ok(Some(Arc::new(reservation))),
+                    Err(refusal) => refusal,
+                };
+
+                let may_pass = refusal.may_pass || self.store.inspect_cluster(|it| it.has_garbage);
+                if !may_pass || Instant::now() >= deadline {
+                    return Err(match cost.deleted_keys {
+                        0 if refusal.may_pass => no_memory(),
+                        0 => too_large_for_memory(),
+                        _ => deletion_too_large(refusal.fitting_keys),
+                    });
+                }
+                sleep(WAIT_POLL).await;
+            }
         })
     }
 }

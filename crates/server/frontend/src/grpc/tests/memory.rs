@@ -8,7 +8,8 @@ use api::{ClusterApi, PIECE_BYTES};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use prost::Message;
-use state::memory_room::MemoryRoom;
+use state::apply_memory::Prices;
+use state::memory_room::{ApplyRoom, MemoryRoom};
 
 use super::*;
 use crate::grpc::body::{GrpcBody, PREFIX_BYTES, frame};
@@ -253,14 +254,24 @@ async fn a_small_command_that_would_exceed_the_memory_stays_out_of_the_log() {
             kv.txn(txn(puts.collect())).await.expect("written");
         }
 
-        for request in [&copy_all, &delete] {
+        let set_room = |free_bytes| {
+            let prices = Prices::of(member.handle.reader().keeps_values_resident(), false);
+            let room = ApplyRoom { free_bytes, leased_bytes: 0, overdraft_bytes: 0, prices };
+            // The second sample contains all commands so far.
+            (0..2).for_each(|_| member.handle.admission().applying.set_room(room));
+        };
+
+        for (request, ending) in [(&copy_all, "than is free"), (&delete, " keys would fit")] {
             let revision = member.handle.reader().revision();
-            member.handle.admission().set_memory(1 << 20, MemoryRoom::Enough);
+            set_room(100 << 10);
             let refused = kv.txn(request.clone()).await.expect_err("it does not fit");
-            assert_eq!((refused.code(), refused.message()), EtcdError::TooLargeForMemory.row());
+            let (code, text) = EtcdError::TooLargeForMemory.row();
+            let message = refused.message();
+            assert!(message.starts_with(text) && message.ends_with(ending), "{message}");
+            assert_eq!(refused.code(), code);
             assert_eq!(member.handle.reader().revision(), revision);
 
-            member.handle.admission().set_memory(u64::MAX, MemoryRoom::Enough);
+            set_room(u64::MAX);
             kv.txn(request.clone()).await.expect("it fits");
         }
     }

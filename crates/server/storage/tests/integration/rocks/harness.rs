@@ -142,6 +142,13 @@ impl Engine for CrashingRocks {
         })
     }
 
+    fn commit_step(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
+        self.with(|running| {
+            running.unflushed += 1;
+            running.engine.commit_step(batch)
+        })
+    }
+
     fn view(&self) -> Arc<dyn EngineView> {
         self.with(|running| running.engine.view())
     }

@@ -1,0 +1,103 @@
+//! Grants the memory that deletions and other small commands make the applier allocate.
+//!
+//! ```text
+//! take ─▶ queued ── applied ──▶ ended ── two samples later ──▶ part of the measured memory
+//! ```
+//!
+//! What a deletion takes stays until its compaction, so the end of a reservation frees nothing.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use state::apply_memory::{ApplyCost, Prices};
+use state::memory_room::ApplyRoom;
+
+#[derive(Debug, Default)]
+pub struct ApplyBudget(Arc<Mutex<Account>>);
+
+#[derive(Debug, Default)]
+struct Account {
+    /// `None` without a limit.
+    room: Option<ApplyRoom>,
+    queued_bytes: u64,
+    /// The reservations that have ended since the last sample, and in the interval before. That
+    /// sample may have been measured before their end.
+    ended_bytes: [u64; 2],
+}
+
+/// To be dropped when its command is applied, or never will be.
+#[derive(Debug)]
+pub struct ApplyReservation {
+    account: Arc<Mutex<Account>>,
+    bytes: u64,
+}
+
+/// Why a command does not fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoApplyRoom {
+    /// The keys of the command that would fit.
+    pub fitting_keys: u64,
+    /// Other commands are in the way, and may turn out to need less.
+    pub may_pass: bool,
+}
+
+impl ApplyBudget {
+    /// Takes a new sample.
+    pub fn set_room(&self, room: ApplyRoom) {
+        let mut account = self.0.lock();
+        account.room = Some(room);
+        account.ended_bytes = [0, account.ended_bytes[0]];
+    }
+
+    /// `None` without a limit.
+    pub fn prices(&self) -> Option<Prices> {
+        Some(self.0.lock().room?.prices)
+    }
+
+    /// # Errors
+    /// The command does not fit with the others that the last sample may lack.
+    pub fn take(&self, cost: ApplyCost) -> Result<ApplyReservation, NoApplyRoom> {
+        let mut account = self.0.lock();
+        let room_bytes = account.room.map_or(u64::MAX, |room| room.bytes_for(cost));
+        let taken_bytes = account.queued_bytes + account.ended_bytes.iter().sum::<u64>();
+        let left_bytes = room_bytes.saturating_sub(taken_bytes);
+
+        if cost.bytes > left_bytes {
+            let fitting_keys = left_bytes / cost.bytes.div_ceil(cost.deleted_keys.max(1));
+            return Err(NoApplyRoom { fitting_keys, may_pass: cost.bytes <= room_bytes });
+        }
+        account.queued_bytes += cost.bytes;
+        Ok(ApplyReservation { account: Arc::clone(&self.0), bytes: cost.bytes })
+    }
+}
+
+impl Drop for ApplyReservation {
+    fn drop(&mut self) {
+        let mut account = self.account.lock();
+        account.queued_bytes -= self.bytes;
+        account.ended_bytes[0] += self.bytes;
+    }
+}
+
+#[test]
+fn an_applied_deletion_counts_until_a_sample_contains_it() {
+    let budget = ApplyBudget::default();
+    let prices = Prices::WITH_FILES;
+    let room = ApplyRoom { free_bytes: 1000, leased_bytes: 0, overdraft_bytes: 0, prices };
+    let cost = |keys| ApplyCost { bytes: 100 * keys, leased_bytes: 0, deleted_keys: keys };
+    let refusal = |keys| budget.take(cost(keys)).err().map(|it| (it.fitting_keys, it.may_pass));
+
+    budget.set_room(room);
+    assert_eq!(refusal(11), Some((10, false)));
+
+    let queued = budget.take(cost(7)).expect("it fits");
+    (0..3).for_each(|_| budget.set_room(room));
+    assert_eq!(refusal(4), Some((3, true)));
+
+    drop(queued);
+    budget.set_room(room);
+    assert_eq!(refusal(4), Some((3, true)));
+
+    budget.set_room(room);
+    assert_eq!(refusal(10), None);
+}
