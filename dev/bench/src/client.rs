@@ -33,6 +33,8 @@ pub(crate) type Header = (String, Bytes);
 #[derive(Clone)]
 pub(crate) struct Connection {
     connection: testkit::grpc::Connection,
+    /// The header that leads each request to a keyspace.
+    keyspace: Option<Header>,
 }
 
 impl Connection {
@@ -46,7 +48,7 @@ impl Connection {
         window_bytes: u32,
     ) -> Result<Connection> {
         let connection = testkit::grpc::Connection::open(address, window_bytes).await?;
-        Ok(Connection { connection })
+        Ok(Connection { connection, keyspace: None })
     }
 
     /// The same as another machine would connect.
@@ -57,7 +59,7 @@ impl Connection {
 
         let socket = socket.connect(address).await?;
         let connection = testkit::grpc::Connection::over(socket, address, WINDOW_BYTES).await?;
-        Ok(Connection { connection })
+        Ok(Connection { connection, keyspace: None })
     }
 
     /// The same with TLS, to a server on this machine.
@@ -66,12 +68,17 @@ impl Connection {
         socket.set_nodelay(true)?;
         let socket = tls.connect(address.ip().into(), socket).await?;
         let connection = testkit::grpc::Connection::over(socket, address, WINDOW_BYTES).await?;
-        Ok(Connection { connection })
+        Ok(Connection { connection, keyspace: None })
     }
 
     /// The same connection, with the token of a user in each request.
     pub(crate) fn with_token(self, token: &str) -> Result<Connection> {
-        Ok(Connection { connection: self.connection.with_token(token)? })
+        Ok(Connection { connection: self.connection.with_token(token)?, ..self })
+    }
+
+    /// The same connection, whose calls without headers of their own go to this keyspace.
+    pub(crate) fn in_keyspace(self, name: &'static str) -> Connection {
+        Connection { keyspace: Some(("x-metastore-keyspace".to_owned(), name.into())), ..self }
     }
 
     /// A call with one request and one response.
@@ -80,7 +87,7 @@ impl Connection {
         method: &'static str,
         request: &impl Message,
     ) -> Result<R> {
-        self.call_with(method, &[], request).await
+        self.call_with(method, self.keyspace.as_slice(), request).await
     }
 
     /// The same with more headers.
@@ -104,7 +111,7 @@ impl Connection {
         first: &impl Message,
         is_last: bool,
     ) -> Result<Responses> {
-        self.begin_with(method, &[], first, is_last).await
+        self.begin_with(method, self.keyspace.as_slice(), first, is_last).await
     }
 
     async fn begin_with(

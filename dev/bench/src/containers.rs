@@ -16,6 +16,7 @@ mod loads;
 mod members;
 mod probe;
 mod retrying;
+pub(crate) mod search;
 pub(crate) mod soak;
 mod table;
 mod verdict;

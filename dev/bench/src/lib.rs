@@ -122,6 +122,8 @@ enum Command {
     Regions(regions::Options),
     /// MetaStore and etcd in memory cgroups: refusals, kills, peak memory, and service for others
     Containers(containers::Options),
+    /// Random fills, deletions, kills and limits in memory cgroups: nobody may be killed
+    MemorySearch(containers::search::Options),
     /// Three members in small containers under a constant load: nothing may grow
     Soak(containers::soak::Options),
     /// CPU time of the threads that order and apply writes, with 2 and with 96 threads for clients
@@ -167,6 +169,7 @@ fn measure(
         Command::Migration(options) => runtime.block_on(migration::run(&options, out, table)),
         Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out, table)),
         Command::Containers(options) => runtime.block_on(containers::run(&options, out)),
+        Command::MemorySearch(options) => runtime.block_on(containers::search::run(&options, out)),
         Command::Soak(options) => runtime.block_on(containers::soak::run(&options, out)),
         Command::Threads(options) => runtime.block_on(threads::run(&options, out, table)),
         Command::SharedWrites(options) => {

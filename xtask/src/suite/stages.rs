@@ -60,7 +60,8 @@ const MAKE_TEST: [&str; 3] = [
 ];
 
 // Filters of nextest.
-const TOOLS: &str = "package(/^(bench|compat|file-faults|fuzz|sim|state-model|testkit|xtask)$/)";
+const TOOLS: &str =
+    "package(/^(bench|compat|file-faults|fuzz|growth|sim|state-model|testkit|xtask)$/)";
 const WITHOUT_ROCKSDB: &str = "test(/^process::engines::a_binary_without_rocksdb_/)";
 /// The counters of coverage would be among the writes that this test counts.
 const SHARED_WRITES: &str = "test(/^counts::a_get_takes_no_shared_lock_/)";

@@ -62,6 +62,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("features-base", &[], &[]),
     ("features-shell", &[], &[]),
     ("state-model", &["state"], &[]),
+    ("growth", &["replication"], &[]),
     ("sim", &["plans", "start-plan", "takeover-plan"], &[]),
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),

@@ -86,22 +86,10 @@ impl Parent {
     /// A child with this limit and without swap.
     pub(super) fn create(&self, name: &str, limit_bytes: usize) -> Result<Cgroup> {
         let cgroup = self.create_unlimited(name)?;
-        let path = &cgroup.path;
-        let limit = limit_bytes.to_string();
-        // The kernel has the files for swap only if it accounts for swap.
-        let limit_swap =
-            |file, text| if path.join(file).exists() { write(path, file, text) } else { Ok(()) };
-
+        cgroup.set_limit(limit_bytes)?;
         match self.version {
-            Version::V1 => {
-                write(path, "memory.limit_in_bytes", &limit)?;
-                write(path, "memory.swappiness", "0")?;
-                limit_swap("memory.memsw.limit_in_bytes", &limit)?;
-            }
-            Version::V2 => {
-                write(path, "memory.max", &limit)?;
-                limit_swap("memory.swap.max", "0")?;
-            }
+            Version::V1 => write(&cgroup.path, "memory.swappiness", "0")?,
+            Version::V2 => cgroup.limit_swap("memory.swap.max", "0")?,
         }
         Ok(cgroup)
     }
@@ -124,6 +112,23 @@ impl Drop for Parent {
 }
 
 impl Cgroup {
+    pub(super) fn set_limit(&self, limit_bytes: usize) -> Result<()> {
+        let limit = limit_bytes.to_string();
+        if self.version == Version::V2 {
+            return write(&self.path, "memory.max", &limit);
+        }
+
+        // The limit with swap must never be the lower one.
+        self.limit_swap("memory.memsw.limit_in_bytes", "-1")?;
+        write(&self.path, "memory.limit_in_bytes", &limit)?;
+        self.limit_swap("memory.memsw.limit_in_bytes", &limit)
+    }
+
+    /// The kernel has the files for swap only if it accounts for swap.
+    fn limit_swap(&self, file: &str, text: &str) -> Result<()> {
+        if self.path.join(file).exists() { write(&self.path, file, text) } else { Ok(()) }
+    }
+
     /// A process enters the cgroup by writing its id to this file.
     pub(super) fn processes_file(&self) -> PathBuf {
         self.path.join("cgroup.procs")

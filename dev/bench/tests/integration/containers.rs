@@ -1,4 +1,4 @@
-//! Runs a few cells of `bench containers` on the server of this build.
+//! Runs a few cells of `bench containers` and a few seeds of `bench memory-search` on the server of this build.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -11,10 +11,25 @@ fn the_default_engine_serves_in_a_small_container() {
     let loads =
         if cfg!(feature = "rocksdb") { "watches,readers,deletions,lists" } else { "watches" };
 
+    let cells = ["containers", "--only=default", "--mib=128", "--cores=2", "--patience=60"];
+    let Some(table) = run_in_cgroups(&[&cells[..], &["--loads", loads]].concat()) else { return };
+    assert_eq!(table.matches("| served ").count(), loads.split(',').count(), "{table}");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn no_seed_of_the_search_gets_a_member_killed() {
+    let Some(steps) = run_in_cgroups(&["memory-search", "--first-seed=0", "--seeds=3"]) else {
+        return;
+    };
+    assert_eq!(steps.matches(" passes").count(), 3, "{steps}");
+}
+
+/// Returns the output, or `None` without the permission to create cgroups.
+fn run_in_cgroups(arguments: &[&str]) -> Option<String> {
     // The benchmark needs its own process: it handles signals, and may change its cgroup.
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
-    bench.args(["containers", "--only=default", "--mib=128", "--cores=2", "--patience=60"]);
-    bench.args(["--loads", loads, "--server"]).arg(metastore());
+    bench.args(arguments).arg("--server").arg(metastore());
     let output = bench.output().expect("run the benchmark");
     let table = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -24,9 +39,9 @@ fn the_default_engine_serves_in_a_small_container() {
         assert!(errors.contains("run as root") && errors.contains("Delegate=yes"), "{errors}");
         // `skipped` would fail in CI, which cannot install a permission.
         writeln!(std::io::stderr(), "no cell was run: {errors}").expect("write the reason");
-        return;
+        return None;
     }
 
     assert!(output.status.success(), "{table}{errors}");
-    assert_eq!(table.matches("| served ").count(), loads.split(',').count(), "{table}");
+    Some(table.into_owned())
 }
