@@ -219,7 +219,7 @@ fn churn(log: &mut Log, keys: u64) {
 }
 
 fn for_each_key(log: &mut Log, numbers: Numbers<u64>, operation: impl Fn(u64) -> Operation) {
-    for first in numbers.clone().step_by(KEYS_PER_ENTRY as usize) {
+    for first in numbers.clone().step_by(usize::try_from(KEYS_PER_ENTRY).expect("it is small")) {
         log.push((first..numbers.end.min(first + KEYS_PER_ENTRY)).map(&operation));
     }
 }

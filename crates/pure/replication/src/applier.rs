@@ -103,6 +103,8 @@ pub struct Applier {
     epoch: Term,
     garbage: Garbage,
     pace: Pace,
+    /// Otherwise the holds of the streams last their full time, however far the sweep is behind.
+    is_memory_short: bool,
     /// The keyspaces whose hub may keep history for its streams.
     held: BTreeSet<KeyspaceId>,
     progress: Option<ProgressPublisher>,
@@ -146,6 +148,7 @@ impl Applier {
         let hub = WatchHub::new(state.revision());
         Applier {
             pace: Pace::new(&state),
+            is_memory_short: true,
             held: BTreeSet::new(),
             epoch: state.tables().recoveries.term(),
             state,
@@ -182,6 +185,11 @@ impl Applier {
     /// See [`State::set_quota`].
     pub fn set_quota(&mut self, quota: Quota) {
         self.state.set_quota(quota);
+    }
+
+    /// Until it is told, the applier assumes that memory is short.
+    pub fn set_memory_short(&mut self, is_short: bool) {
+        self.is_memory_short = is_short;
     }
 
     /// See [`State::take_unused_trees`].

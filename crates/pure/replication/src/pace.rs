@@ -18,7 +18,7 @@ const REMOVED_PER_STEP_MIN: u64 = 16;
 /// The sweep may lag by one of so many parts of a turn.
 const LAG_PARTS: u64 = 4;
 
-/// The streams that block the sweep lose their holds when it is so many turns behind.
+/// If memory is short, the streams that block the sweep lose their holds so many turns later.
 const TURNS_BEHIND_MAX: u64 = 4;
 
 #[derive(Debug)]

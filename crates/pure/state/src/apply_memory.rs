@@ -38,7 +38,7 @@ impl Prices {
         match (is_resident, has_older_members) {
             (true, false) => Prices::IN_MEMORY,
             (false, false) => Prices::WITH_FILES,
-            (true, true) => Prices { deletion_bytes: 256, ..Prices::IN_MEMORY },
+            (true, true) => Prices { deletion_bytes: 320, ..Prices::IN_MEMORY },
             (false, true) => Prices { deletion_bytes: 512, key_copies: 9, ..Prices::WITH_FILES },
         }
     }

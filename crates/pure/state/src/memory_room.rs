@@ -62,8 +62,10 @@ pub struct MemoryUsage {
     pub has_garbage: bool,
     /// The price of deleting all keys that have a lease.
     pub leased_bytes: u64,
-    /// What members of an older release need for the same history, beyond `used_bytes`.
-    pub older_bytes: u64,
+    /// Members of an older release may use so much more for the same keys, unless they are full.
+    pub older_keys_bytes: u64,
+    /// They need so much more for the same history, whether or not they have it.
+    pub older_history_bytes: u64,
     pub versions: u64,
     pub live_keys: u64,
 }
@@ -89,8 +91,9 @@ pub struct ApplyRoom {
 impl ApplyRoom {
     /// The most that a command with this cost may take.
     pub fn bytes_for(&self, cost: ApplyCost) -> u64 {
-        let set_aside = self.leased_bytes.saturating_sub(cost.leased_bytes);
-        self.free_bytes.saturating_sub(set_aside).max(self.overdraft_bytes)
+        let unreserved = self.free_bytes.saturating_sub(self.leased_bytes);
+        let own = (unreserved + cost.leased_bytes).min(self.free_bytes);
+        own.max(self.overdraft_bytes)
     }
 }
 
@@ -116,12 +119,16 @@ impl MemoryPlanner {
     }
 
     pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
-        let MemoryUsage { used_bytes, leased_bytes, older_bytes, versions, live_keys, .. } = usage;
-        let reserve_bytes = self.limits.reserve_bytes;
+        let MemoryUsage { used_bytes, leased_bytes, versions, live_keys, .. } = usage;
+        let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
+
+        // The member with the least room decides.
+        let older_bytes = (used_bytes + usage.older_keys_bytes).min(limit_bytes - reserve_bytes);
+        let used_bytes = used_bytes.max(older_bytes) + usage.older_history_bytes;
+
         let kept_bytes =
             COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3);
-        let free_bytes =
-            self.limits.limit_bytes.saturating_sub(used_bytes + older_bytes + kept_bytes);
+        let free_bytes = limit_bytes.saturating_sub(used_bytes + kept_bytes);
 
         // No compaction takes back the keys that other members have admitted meanwhile.
         let new_keys = live_keys.saturating_sub(std::mem::replace(&mut self.live_keys, live_keys));
@@ -249,6 +256,21 @@ mod tests {
         let room = planner.plan_applying(leased(261), Prices::WITH_FILES);
         let for_deleting = |mib: u64| ApplyCost { leased_bytes: mib << 20, ..ApplyCost::default() };
         assert_eq!([0, 261].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
+    }
+
+    #[test]
+    fn deletions_leave_older_members_their_room() {
+        let free_mib = |used: u64, keys: u64, history: u64| {
+            let usage = MemoryUsage {
+                older_keys_bytes: keys << 20,
+                older_history_bytes: history << 20,
+                ..usage(used << 20, 0)
+            };
+            planner(128 << 20, 16 << 20).plan_applying(usage, Prices::WITH_FILES).free_bytes >> 20
+        };
+
+        assert_eq!([free_mib(30, 0, 0), free_mib(30, 30, 6)], [86, 50]);
+        assert_eq!([free_mib(68, 68, 0), free_mib(68, 68, 3), free_mib(114, 0, 0)], [4, 1, 2]);
     }
 
     #[test]

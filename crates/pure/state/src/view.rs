@@ -246,6 +246,16 @@ impl Reader {
         Ok(self.view(&source, index, source.index.revision()))
     }
 
+    /// See [`IndexReader::kept_at`].
+    ///
+    /// # Errors
+    /// The revision may be swept, or is not there yet.
+    pub fn kept_at(&self, revision: Revision) -> Result<ReadView, ViewError> {
+        let source = self.source.load();
+        let index = source.loaded_index()?.kept_at(revision)?;
+        Ok(self.view(&source, index, source.index.revision()))
+    }
+
     fn view(&self, source: &Source, index: IndexView, store_revision: Revision) -> ReadView {
         ReadView {
             index,

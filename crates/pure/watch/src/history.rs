@@ -63,7 +63,7 @@ pub trait History {
         None
     }
 
-    /// The version of `key` at `revision`, which may lack its value. `None` also if it is compacted.
+    /// The version of `key` at `revision`, which may lack its value. `None` also if it is not kept.
     ///
     /// # Errors
     /// The data is unloaded.
@@ -78,7 +78,7 @@ pub trait History {
 
 /// See [`History::view_of`].
 pub struct RevisionView {
-    /// The keys one revision before; `None` if that is compacted.
+    /// The keys one revision before; `None` if that is not kept.
     pub before: Option<IndexView>,
     /// Has the values of `before` too.
     pub engine: Arc<dyn EngineView>,
@@ -87,7 +87,7 @@ pub struct RevisionView {
 
 impl History for Reader {
     fn view_of(&self, revision: Revision) -> Result<RevisionView, EngineError> {
-        let before = self.at(Revision(revision.0 - 1)).ok();
+        let before = self.kept_at(Revision(revision.0 - 1)).ok();
         let view = before.clone().map_or_else(|| self.latest_loaded(), Ok);
 
         Ok(RevisionView {
@@ -141,7 +141,7 @@ impl History for Reader {
     }
 
     fn version_at(&self, key: &[u8], revision: Revision) -> Result<Option<Record>, EngineError> {
-        match self.at(revision) {
+        match self.kept_at(revision) {
             Ok(view) => Ok(view.index().get(key)),
             Err(ViewError::Unloaded) => Err(EngineError::Unloaded),
             Err(_) => Ok(None),

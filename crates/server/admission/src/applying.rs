@@ -58,13 +58,17 @@ impl ApplyBudget {
     /// The command does not fit with the others that the last sample may lack.
     pub fn take(&self, cost: ApplyCost) -> Result<ApplyReservation, NoApplyRoom> {
         let mut account = self.0.lock();
-        let room_bytes = account.room.map_or(u64::MAX, |room| room.bytes_for(cost));
+        let room_for = |cost| account.room.map_or(u64::MAX, |room| room.bytes_for(cost));
         let taken_bytes = account.queued_bytes + account.ended_bytes.iter().sum::<u64>();
-        let left_bytes = room_bytes.saturating_sub(taken_bytes);
 
-        if cost.bytes > left_bytes {
-            let fitting_keys = left_bytes / cost.bytes.div_ceil(cost.deleted_keys.max(1));
-            return Err(NoApplyRoom { fitting_keys, may_pass: cost.bytes <= room_bytes });
+        if cost.bytes > room_for(cost).saturating_sub(taken_bytes) {
+            // Fewer keys may have no lease at all, unless all have one.
+            let is_all_leased = cost.leased_bytes >= cost.bytes;
+            let part_room_bytes = room_for(if is_all_leased { cost } else { ApplyCost::default() });
+            let key_bytes = cost.bytes.div_ceil(cost.deleted_keys.max(1));
+
+            let fitting_keys = part_room_bytes.saturating_sub(taken_bytes) / key_bytes;
+            return Err(NoApplyRoom { fitting_keys, may_pass: cost.bytes <= room_for(cost) });
         }
         account.queued_bytes += cost.bytes;
         Ok(ApplyReservation { account: Arc::clone(&self.0), bytes: cost.bytes })
@@ -100,4 +104,23 @@ fn an_applied_deletion_counts_until_a_sample_contains_it() {
 
     budget.set_room(room);
     assert_eq!(refusal(10), None);
+}
+
+#[test]
+fn as_many_keys_fit_as_a_refusal_has_said() {
+    let prices = Prices::WITH_FILES;
+    let room = ApplyRoom { free_bytes: 1000, leased_bytes: 3000, overdraft_bytes: 200, prices };
+
+    for (leased_key_bytes, fitting) in [(100, 10), (50, 2), (0, 2)] {
+        let budget = ApplyBudget::default();
+        budget.set_room(room);
+        let cost = |keys| ApplyCost {
+            bytes: 100 * keys,
+            leased_bytes: leased_key_bytes * keys,
+            deleted_keys: keys,
+        };
+
+        assert_eq!(budget.take(cost(30)).expect_err("too many").fitting_keys, fitting);
+        budget.take(cost(fitting)).expect("they fit");
+    }
 }

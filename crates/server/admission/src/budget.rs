@@ -67,6 +67,11 @@ impl Budget {
         Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent, eighths, has_refused }))
     }
 
+    /// Records that somebody lacks room, so that stalled clients are closed.
+    pub fn note_wanted(&self) {
+        self.root().0.has_refused.store(true, Ordering::Relaxed);
+    }
+
     /// Whether an account of this tree has refused an amount since the last call.
     pub(crate) fn take_refused(&self) -> bool {
         self.root().0.has_refused.swap(false, Ordering::Relaxed)
@@ -156,7 +161,7 @@ impl Reservation {
         self.force(amount);
         let fits = self.budget.has_room(0);
         if !fits {
-            self.budget.root().0.has_refused.store(true, Ordering::Relaxed);
+            self.budget.note_wanted();
             self.release(amount);
         }
         fits

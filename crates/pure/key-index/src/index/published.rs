@@ -89,6 +89,12 @@ impl Shared {
         revision.0 < self.compacted.load(Ordering::SeqCst)
     }
 
+    /// Whether the writer keeps a compacted `revision`. To be asked after it is registered.
+    pub(super) fn is_kept(&self, revision: Revision) -> bool {
+        fence(Ordering::SeqCst);
+        revision >= self.kept_from().skipping(-1)
+    }
+
     /// The tree before `current` that covers `revision`, unless it has left the ring.
     pub(super) fn find(
         &self,

@@ -121,6 +121,23 @@ impl IndexReader {
         Ok(view)
     }
 
+    /// The same, also for a compacted revision whose changes the writer
+    /// [keeps](super::KeyIndex::keep_from).
+    ///
+    /// # Errors
+    /// The revision may be swept, or does not exist yet.
+    pub fn kept_at(&self, revision: Revision) -> Result<IndexView, ViewError> {
+        match self.at(revision) {
+            Err(ViewError::Compacted) => {}
+            view => return view,
+        }
+
+        // Registered first, as in `at`.
+        let registration = Some(Arc::new(Registration::new(&self.shared, revision)));
+        let view = IndexView::new(revision, self.shared.current.load_full(), registration);
+        self.shared.is_kept(revision).then_some(view).ok_or(ViewError::Compacted)
+    }
+
     /// Keeps all changes after this revision. `None` if some of them may be gone already, because the store is compacted
     /// above it.
     ///

@@ -49,7 +49,7 @@ pub(super) fn inform(
 impl Applier {
     /// Lets the sweep pass what the streams have read, or have failed to read in time.
     pub(super) fn release_history(&mut self, now: ClusterTime) {
-        let is_urgent = self.pace.is_far_behind(&self.state);
+        let is_urgent = self.is_memory_short && self.pace.is_far_behind(&self.state);
         let Applier { state, hub, tenants, held, .. } = self;
 
         held.retain(|&id: &KeyspaceId| {

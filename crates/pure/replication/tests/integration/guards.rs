@@ -642,7 +642,7 @@ fn old_entries_are_read_from_disk_for_a_member_that_is_behind() {
             let found = reader.read(&one, read).unwrap();
             assert_eq!(
                 found[0],
-                entries[(low - range.low) as usize],
+                entries[usize::try_from(low - range.low).expect("few entries")],
                 "{low} in parts of {part_bytes}"
             );
         }

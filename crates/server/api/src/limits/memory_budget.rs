@@ -189,6 +189,7 @@ impl MemoryBudget {
             if bytes > limit.bytes_max + budget.root().taken() * UNCHARGED_FACTOR {
                 return Err(too_large_for_memory());
             }
+            budget.note_wanted();
             sleep(begun.elapsed().clamp(LARGE_RETRY_MIN, LARGE_RETRY_MAX)).await;
         }
         Err(no_memory())

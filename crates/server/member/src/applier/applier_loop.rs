@@ -192,6 +192,7 @@ impl ApplierLoop {
         let was_unloaded = self.applier.state().is_unloaded();
         let begun = self.outputs.slow.begin();
         self.outputs.streams.begin_turn(begun);
+        self.applier.set_memory_short(self.outputs.pressure.is_memory_short());
         self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
         let took = self.outputs.slow.end(begun, &self.applier.state().tables().catalog);
         if begun.is_some() {

@@ -164,6 +164,10 @@ impl Pressure {
         })
     }
 
+    pub(super) fn is_memory_short(&self) -> bool {
+        self.admission.free_memory_bytes() < self.admission.shares().reserve
+    }
+
     fn of_memory(&self) -> Option<Shortage> {
         let (shares, free_bytes) = (self.admission.shares(), self.admission.free_memory_bytes());
         let is_urgent = free_bytes < shares.reserve;

@@ -23,8 +23,17 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// The size of the data visits all keyspaces. While it cannot matter, it is taken only so often.
 const DATA_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What 0.3.0 with RocksDB needs for a superseded version, beyond what this release does.
-const OLDER_VERSION_BYTES: u64 = 180;
+/// What 0.3.0 needs beyond this release.
+#[derive(Clone, Copy, Default)]
+struct OlderExtra {
+    /// Of the memory of this process, which has started later and has emptier caches.
+    percent: u64,
+    /// For a superseded version. A deleted key has two.
+    version_bytes: u64,
+}
+
+const OLDER_IN_MEMORY: OlderExtra = OlderExtra { percent: 25, version_bytes: 90 };
+const OLDER_WITH_FILES: OlderExtra = OlderExtra { percent: 100, version_bytes: 180 };
 
 /// Gives each reading of the memory to the admission, with the room that the data leaves.
 #[derive(Clone)]
@@ -143,14 +152,22 @@ impl DataMemory {
         let leased_bytes = Prices::of(is_resident, false).of_deleting(footprint.leased_keys);
         let superseded = size.versions.saturating_sub(footprint.live_keys);
 
+        let used_bytes = measured.unwrap_or(data_bytes + capacity.overhead_bytes);
+        let older = match (has_older, is_resident) {
+            (false, _) => OlderExtra::default(),
+            (true, true) => OLDER_IN_MEMORY,
+            (true, false) => OLDER_WITH_FILES,
+        };
+
         MemoryUsage {
-            used_bytes: measured.unwrap_or(data_bytes + capacity.overhead_bytes),
+            used_bytes,
             traffic_bytes: measured.map_or(0, |_| handle.admission().traffic_bytes()),
             data_bytes,
             is_large: data_bytes + leased_bytes > capacity.warning_bytes(),
             has_garbage: handle.reader().inspect(|published| published.has_garbage),
             leased_bytes,
-            older_bytes: u64::from(has_older && !is_resident) * superseded * OLDER_VERSION_BYTES,
+            older_keys_bytes: used_bytes / 100 * older.percent,
+            older_history_bytes: superseded * older.version_bytes,
             versions: size.versions,
             live_keys: footprint.live_keys,
         }

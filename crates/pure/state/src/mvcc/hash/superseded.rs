@@ -110,7 +110,8 @@ impl Keyed for Arc<SupersededChunk> {
 #[test]
 fn entries_come_back_as_they_were_pushed() {
     let version = |main, sub| Version { main: crate::Revision(main), sub };
-    let small = (0..1000).map(|i| (version(2 + i % 7, 0), version(9 + i / 3, i as u32 % 3 * 2)));
+    let small =
+        (0..1000).map(|i| (version((2 + i % 7).into(), 0), version((9 + i / 3).into(), i % 3 * 2)));
     let extreme = [(version(1, u32::MAX), version(i64::MAX, 0))];
     let entries: Vec<_> = small.chain(extreme).map(|(put, by)| Superseded { put, by }).collect();
 
