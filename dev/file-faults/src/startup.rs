@@ -3,6 +3,7 @@
 //! | run | who else runs | if the member does not serve |
 //! |---|---|---|
 //! | `alone` | | The file is put back. |
+//! | `converting` | | It has asked for the other engine. The file is put back. |
 //! | `up` | both others, which serve first | They must heal it. |
 //! | `behind` | the member that lacks the last writes | The third starts, and they must heal it. |
 //! | `down` | the member that has every write | The file is put back, and the two must serve. |
@@ -24,7 +25,7 @@ use crate::paths::{
 use crate::process::{Process, State};
 use crate::promises::{self, Expected, exceptions};
 use crate::report::{Findings, Report};
-use crate::settings::Scenario;
+use crate::settings::{ENGINES, Scenario};
 use crate::{offline, rebuild};
 
 /// The message of a member that has replaced its state with the leader's.
@@ -33,6 +34,7 @@ const REPLACED: &str = "installed the snapshot of another member";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Others {
     Alone,
+    Converting,
     Up,
     Behind,
     Down,
@@ -60,6 +62,9 @@ pub(crate) fn run_all(fixture: &Fixture, fault: &Fault, report: &Report<'_>) {
 
     let all_others: &[Others] = match fixture.settings.scenario {
         Scenario::Three => &[Others::Up, Others::Behind, Others::Down],
+        Scenario::Single if fault.kind == Kind::Deleted && ENGINES.len() > 1 => {
+            &[Others::Alone, Others::Converting]
+        }
         Scenario::Single | Scenario::Eio => &[Others::Alone],
     };
     for &others in all_others {
@@ -111,7 +116,7 @@ struct Run<'a> {
 impl Run<'_> {
     fn start(mut self) -> Result<&'static str> {
         match self.others {
-            Others::Alone => {}
+            Others::Alone | Others::Converting => {}
             Others::Up => self.serve_with_both()?,
             Others::Behind => self.start_sound(BEHIND)?,
             Others::Down => self.start_sound(COMPLETE)?,
@@ -119,7 +124,7 @@ impl Run<'_> {
         self.sound.values().try_for_each(Process::listen)?;
 
         self.fixture.subject().install(self.damaged)?;
-        let mut subject = self.fixture.subject().start()?;
+        let mut subject = self.start_subject()?;
         if self.others == Others::Up && !self.needs_person() {
             return self.heal(subject).map(|()| "serves beside two sound members");
         }
@@ -131,10 +136,19 @@ impl Run<'_> {
         }
     }
 
+    fn start_subject(&self) -> Result<Process> {
+        let own = self.fixture.settings.engine;
+        let other = ENGINES.iter().find(|it| **it != own && self.others == Others::Converting);
+
+        // The last flag counts.
+        let flag = other.map(|engine| format!("--engine={engine}"));
+        self.fixture.subject().start_with(|command| command.args(flag))
+    }
+
     fn judge_served(&mut self, keys: &Keys) -> Result<&'static str> {
         // The member that is behind knows the last run of the subject, but not its last writes.
         let is_exposed = match self.others {
-            Others::Alone => false,
+            Others::Alone | Others::Converting => false,
             Others::Behind => {
                 self.fault.kind == Kind::Old || self.expected.silent_min == EMPTY_REVISION
             }
@@ -184,7 +198,7 @@ impl Run<'_> {
             machine.install(&self.fault.put_back(&self.fixture.versions, machine.image()?))?;
         }
 
-        let keys = machine.start()?.serve().context("putting the file back does not heal")?;
+        let keys = self.start_subject()?.serve().context("putting the file back does not heal")?;
         promises::has_every_write(&keys, self.expected.acknowledged)?;
 
         Ok(if reason.is_some() {
@@ -223,7 +237,7 @@ impl Run<'_> {
         let names_damage = |text: &str| text.contains("damaged") || text.contains("a read fails");
 
         self.fault.kind == Kind::Unwritable
-            || (self.others != Others::Alone && !reason.is_none_or(names_damage))
+            || (!self.sound.is_empty() && !reason.is_none_or(names_damage))
     }
 
     fn needs_person(&self) -> bool {

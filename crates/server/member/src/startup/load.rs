@@ -371,7 +371,7 @@ fn apply(
     Ok(state)
 }
 
-fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow::Error {
+pub(super) fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow::Error {
     match error {
         OpenError::Replay(error) => log_error(error.into(), data_dir),
         // Restoring everything from a backup is the only way back to a member that is whole.

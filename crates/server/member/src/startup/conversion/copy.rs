@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use config::{Config, Engine};
 use conventions::size;
+use replication::consensus::OpenError;
 use state::checkpoint::{CheckpointReader, CheckpointSummary, CheckpointWriter};
 use state::engine::EngineBatch;
 use state::{EntryId, LogIndex};
@@ -36,7 +37,7 @@ pub(super) fn copy_state(
     let [old, new] = &[old, new].map(|config| disk_room::fit_rocksdb(config, data_dir));
     match new.engine {
         Engine::Memory => to_snapshot(old, new, data_dir, report),
-        Engine::RocksDb => to_rocksdb(new, data_dir, report),
+        Engine::RocksDb => to_rocksdb(old, new, data_dir, report),
     }
 }
 
@@ -67,17 +68,23 @@ fn to_snapshot(
 }
 
 /// The startup replays the log on the copy, as it would on the snapshot.
-fn to_rocksdb(new: &Config, data_dir: &DataDir, report: &mut dyn FnMut(Progress)) -> Result<()> {
+fn to_rocksdb(
+    old: &Config,
+    new: &Config,
+    data_dir: &DataDir,
+    report: &mut dyn FnMut(Progress),
+) -> Result<()> {
     let files = SnapshotFiles::of(data_dir)?;
     let spare_bytes = SPARE_BUFFERS * new.rocksdb.write_buffer_bytes;
     let Some((name, summary)) = newest_sound(&files)? else {
-        return check_disk(data_dir, log_bytes_after(new, data_dir, LogIndex(0)) + spare_bytes);
+        return check_disk(data_dir, log_bytes_after(old, data_dir, LogIndex(0))? + spare_bytes);
     };
+    let log_bytes = log_bytes_after(old, data_dir, name.index)?;
     data_dir.remove_rocksdb()?;
     let file_bytes = files.read(name)?.size_bytes();
     let copy_bytes = summary.bytes.min(COMPRESSION_LOSS * file_bytes) + summary.records * ROW_BYTES;
     // The snapshot is removed before the replay.
-    let replay_bytes = log_bytes_after(new, data_dir, name.index).saturating_sub(file_bytes);
+    let replay_bytes = log_bytes.saturating_sub(file_bytes);
     check_disk(data_dir, copy_bytes + replay_bytes + spare_bytes)?;
     let mut done_bytes = 0;
     let entry = EntryId { index: name.index, term: name.term };
@@ -112,12 +119,26 @@ fn summarize(files: &SnapshotFiles, name: SnapshotName) -> Result<CheckpointSumm
     Ok(reader.finish(&mut EngineBatch::default())?)
 }
 
-/// Counts what can be read. The startup reports or repairs a damaged log.
-fn log_bytes_after(config: &Config, data_dir: &DataDir, index: LogIndex) -> u64 {
-    let Ok(Some(log)) = log::check(config, data_dir) else { return 0 };
+/// Fails unless the log continues the state at `index`. A snapshot that has not arrived yet would
+/// be of no use once the engine has changed.
+fn log_bytes_after(config: &Config, data_dir: &DataDir, index: LogIndex) -> Result<u64> {
+    let Some(log) = log::check(config, data_dir)? else { return Ok(0) };
+    let failed = |error| load::replay_error(error, config, data_dir);
+
+    // Either engine installs the snapshot that the log names, or waits for it.
+    let mark = log.snapshot().map_err(|error| failed(error.into()))?;
+    let covered = mark.map_or(0, |mark| mark.index).max(index.0);
+    if let Some(first) = log.first_entry().filter(|first| first.0 > covered + 1) {
+        return Err(failed(OpenError::LogAhead { first, applied: index }));
+    }
+
+    let log = log::check(config, data_dir)?.context("the log has disappeared")?;
     let mut replay = log.replay(index, 0);
-    let entries = std::iter::from_fn(|| replay.next_committed().ok().flatten());
-    entries.filter(|it| it.index > index).map(|it| it.entry.data.len() as u64).sum()
+    let mut bytes = 0;
+    while let Some(next) = replay.next_committed().map_err(|error| failed(error.into()))? {
+        bytes += if next.index > index { next.entry.data.len() as u64 } else { 0 };
+    }
+    Ok(bytes)
 }
 
 fn check_disk(data_dir: &DataDir, needed_bytes: u64) -> Result<()> {
