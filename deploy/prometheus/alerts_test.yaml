@@ -309,6 +309,25 @@ tests:
               summary: "the backups of the keyspace wiki are 1d 1h 1m 0s behind"
               runbook_url: docs/operations/backup.md#the-age-of-backups
 
+  - name: a member without a store leads, then one with another store, and then one of 0.3.0
+    interval: 1m
+    input_series:
+      - { series: 'metastore_backup_writer{job="metastore", instance="m1", store="a"}', values: "1 0x60" }
+      - { series: 'metastore_backup_writer{job="metastore", instance="m2", store="b"}', values: "_x15 1x15 stale" }
+      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m2", keyspace="default"}', values: "_x15 900+60x15 stale" }
+      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m3", keyspace="default"}', values: "_x31 1860+60x29" }
+    alert_rule_test:
+      - { alertname: MetaStoreBackupsStopped, eval_time: 10m, exp_alerts: [] }
+      - alertname: MetaStoreBackupsStopped
+        eval_time: 11m
+        exp_alerts: &stopped
+          - exp_labels: { severity: warning, job: metastore, store: a }
+            exp_annotations:
+              summary: "no member writes backups to the store a: the leader lacks it"
+              runbook_url: docs/operations/backup.md#the-store
+      - { alertname: MetaStoreBackupsStopped, eval_time: 29m, exp_alerts: *stopped }
+      - { alertname: MetaStoreBackupsStopped, eval_time: 50m, exp_alerts: [] }
+
   - name: three clients of m1 read too slowly all the time, one of m2 for a while
     interval: 1m
     input_series:

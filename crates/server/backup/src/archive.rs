@@ -21,6 +21,7 @@
 //!
 //! Everything runs on one thread. It has the normal priority, because compactions wait for it.
 
+mod address;
 mod age;
 mod archivers;
 mod branch;
@@ -31,7 +32,9 @@ mod history;
 mod http;
 mod increments;
 pub(crate) mod label;
+mod listing;
 mod permissions;
+mod progress;
 mod proxy;
 mod retry;
 pub mod store;
@@ -45,6 +48,7 @@ mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -62,14 +66,14 @@ use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
 use telemetry::supervised;
 use thread_group::task;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use age::BackupAge;
 use archivers::Archivers;
 use fulls::FullSchedule;
 use history::UnsavedHistory;
-use increments::IncrementSchedule;
+use increments::{INCREMENT_BYTES_MAX, IncrementSchedule};
 use label::KeyspaceLabel;
 use store::{BackupFolder, BackupStore};
 
@@ -87,6 +91,8 @@ struct Archiver {
     branch_search: Mutex<()>,
     fulls: FullSchedule,
     increments: IncrementSchedule,
+    /// All archivers share it.
+    increment_memory: Rc<Semaphore>,
     age: BackupAge,
     history: RefCell<UnsavedHistory>,
     /// The last increment that was read back, and can be continued.
@@ -104,10 +110,18 @@ struct Position {
     applied: LogIndex,
 }
 
+/// Checks `--backup-store` and the variables that it needs.
+///
+/// # Errors
+/// No backup could ever be written with them.
+pub fn check(settings: &BackupSettings) -> Result<()> {
+    BackupStore::check(&settings.store, settings.timeouts).context("--backup-store")
+}
+
 /// Starts the backups. They end with `stop`.
 ///
 /// # Errors
-/// The setting names no store, or the thread cannot be started.
+/// The directory cannot be created, or the thread cannot be started.
 pub fn start(
     settings: &BackupSettings,
     handle: MemberHandle,
@@ -147,6 +161,7 @@ impl Archiver {
             branch_search: Mutex::default(),
             fulls: FullSchedule::default(),
             increments: IncrementSchedule::default(),
+            increment_memory: Semaphore::new(INCREMENT_BYTES_MAX as usize).into(),
             age: BackupAge::default(),
             history: RefCell::default(),
             checked: Cell::default(),

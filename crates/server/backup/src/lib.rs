@@ -168,7 +168,7 @@ Flags of restore and import:
   --encryption-key-command        The same with a command that prints the key
   --wal-dir                       Directory for the log, if the member has one of its own
   --from-wal-dir                  The --wal-dir of etcd, if it had one
-  --dry-run                       Read and check everything, and create nothing
+  --dry-run                       Read and check every keyspace, and create nothing
   --skip-hash-check               Accept a file without its SHA-256, or with a wrong one
   --skip-keyspace                 Tenants to leave out, separated by commas, for example because their backups are damaged
   --skip-existing                 Succeed without reading the backup if the directory already has a member

@@ -14,6 +14,7 @@
 //! | [`snapshot_file`], [`write_out`], [`progress`] | write files, results and progress |
 
 pub(crate) mod archived;
+mod drill;
 pub(crate) mod etcd_member;
 pub(crate) mod export;
 pub(crate) mod hash;

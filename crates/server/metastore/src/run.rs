@@ -103,6 +103,7 @@ fn try_run(loaded: &Loaded, runtime: &Runtime, control: &Control) -> Result<End>
     let _traces = config.traces.as_ref().map(Traces::start).transpose()?;
     let jwt = config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
     reject_read_only_wal(config)?;
+    reject_invalid_backup_store(config)?;
     backup::adopt_etcd_data(config)?;
     let tls_files = TlsFiles::new(config);
     let Started { config, member, sockets, tls } =
@@ -150,6 +151,14 @@ fn reject_read_only_wal(config: &Config) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// A member with data starts all the same, and reports failing backups.
+fn reject_invalid_backup_store(config: &Config) -> Result<()> {
+    let Some(settings) = &config.backup else { return Ok(()) };
+    let is_first_start = DataDir::refuse_content(member::startup::location(config)).is_ok();
+
+    if is_first_start { archive::check(settings) } else { Ok(()) }
 }
 
 /// Starts to record what the member does.

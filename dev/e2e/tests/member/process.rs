@@ -24,6 +24,7 @@ mod falsified_log;
 mod flags;
 mod flight;
 mod floods;
+mod green_backups;
 mod guesses;
 mod handover;
 mod holds;

@@ -1,7 +1,7 @@
 //! The archivers of all keyspaces, which begin and end with the catalog.
 //!
-//! They take turns: one full backup and one increment are written at a time, and four timers serve any number of keyspaces. The
-//! turn of an idle keyspace reads a few values in memory.
+//! One full backup and a bounded number of increments are written at a time, and four timers serve
+//! any number of keyspaces. The turn of an idle keyspace reads a few values in memory.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::{StreamExt as _, stream};
 use state::KeyspaceId;
 use state::catalog::Catalog;
 use telemetry::metrics::METRICS;
@@ -16,6 +17,9 @@ use telemetry::metrics::backup_times::BackupTime;
 
 use super::store::BackupStore;
 use super::{Archiver, BACKUP_POLL, now_ms};
+
+/// An increment takes three requests. At 100 ms each, 500 tenants are saved in five seconds.
+const INCREMENTS_IN_FLIGHT: usize = 32;
 
 pub(super) struct Archivers {
     store: BackupStore,
@@ -68,7 +72,13 @@ impl Archivers {
 
     /// Continues while a store does not respond.
     async fn publish_ages(&self) {
+        // The address may say more than a reader of the metrics should know.
+        let address = self.default.settings.store.trim_end_matches('/');
+        let store = format!("{:08x}", crc32c::crc32c(address.as_bytes()));
+        let is_writer = METRICS.backup_writer.with_label_values(&[&store]);
+
         loop {
+            is_writer.set(self.default.is_writer().into());
             tokio::time::sleep(BACKUP_POLL).await;
             METRICS.keyspace_backups.set(self.backup_times(now_ms()));
         }
@@ -110,15 +120,17 @@ impl Archivers {
     pub(super) async fn poll_increments(&self) {
         let Some(interval) = self.default.settings.increment_interval else { return };
         self.default.poll_increment(interval).await;
-        for id in self.tenant_ids() {
-            let Some(tenant) = self.tenant(id) else { continue };
+
+        let poll = async |id| {
+            let Some(tenant) = self.tenant(id) else { return };
             // One more increment saves its last state. It is not repeated: the archiver keeps the deleted data alive.
             let is_deleted = tenant.is_deleted();
             tenant.poll_increment(interval).await;
             if is_deleted {
                 self.tenants.borrow_mut().remove(&id);
             }
-        }
+        };
+        stream::iter(self.tenant_ids()).for_each_concurrent(INCREMENTS_IN_FLIGHT, poll).await;
     }
 
     fn tenant(&self, id: KeyspaceId) -> Option<Rc<Archiver>> {
@@ -137,7 +149,8 @@ impl Archivers {
                 {
                     let (settings, data_dir) = (settings.clone(), Arc::clone(data_dir));
                     let archiver = Archiver::new(settings, handle, data_dir, &self.store);
-                    tenants.insert(id, Rc::new(archiver));
+                    let increment_memory = Rc::clone(&self.default.increment_memory);
+                    tenants.insert(id, Rc::new(Archiver { increment_memory, ..archiver }));
                 }
             }
         }

@@ -7,21 +7,21 @@ use std::time::{Duration, Instant};
 use admission::holds::Held;
 use anyhow::{Result, bail, ensure};
 use config::BackupSettings;
-use state::Term;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
+use state::{Revision, Term};
 use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
 use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
 
-use super::store::Stored;
+use super::store::{Beginning, Stored};
 use super::{Archiver, Position, history, now_ms};
 
 /// Decides when the next full backup of a keyspace is due.
 #[derive(Default)]
 pub(super) struct FullSchedule {
-    /// When the last one was written, as far as this member knows.
+    /// When the last one was written, as far as this member knows, or was found to be current.
     last_ms: Cell<Option<u64>>,
     /// What the last one of this member contains.
     saved: Cell<Option<Position>>,
@@ -78,8 +78,7 @@ impl Archiver {
             schedule.forget();
         }
         let is_old = schedule.last_ms.get().is_none_or(|last_ms| !self.is_recent(last_ms));
-        let is_idle = || self.label.is_some() && schedule.has_saved(self.position());
-        let is_due = is_old && !is_idle() || self.needs_full_backup();
+        let is_due = is_old || self.needs_full_backup();
         if !is_due || schedule.retry.get().is_some_and(|retry| Instant::now() < retry) {
             return;
         }
@@ -125,9 +124,15 @@ impl Archiver {
         let fulls = backups.iter().filter(|name| name.is_full() && !self.is_of_earlier_epoch(name));
         let fulls = fulls.map(|name| name.time_ms);
         let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
-        let last_ms = match last_ms {
+        // An idle tenant keeps its old backup, which is checked once in each interval.
+        let position = self.position();
+        let is_idle = self.label.is_some() && self.fulls.has_saved(position);
+        let revision_min = if is_idle { position.revision } else { Revision(0) };
+
+        let last_ms = match last_ms.or(is_idle.then(now_ms)) {
             Some(last_ms)
-                if !self.needs_full_backup() && !self.needs_other_key(&backups).await? =>
+                if !self.needs_full_backup()
+                    && self.would_restore(&backups, revision_min).await? =>
             {
                 last_ms
             }
@@ -167,22 +172,36 @@ impl Archiver {
         Ok(())
     }
 
-    /// Whether the newest key alone cannot restore the newest state. The store is asked, because the key may have changed while this
+    /// Whether the newest key alone restores the newest state, as far as the names and the
+    /// beginnings of the backups show. Anything may have happened to the store or the key while this
     /// member was stopped, or while another one wrote the backups.
-    async fn needs_other_key(&self, backups: &[BackupName]) -> Result<bool> {
-        let Ok(plan) = Plan::new(backups, Moment::Newest) else { return Ok(false) };
+    async fn would_restore(&self, backups: &[BackupName], revision_min: Revision) -> Result<bool> {
+        let keyspace = self.tenant_name();
+        let plan = Plan::new(backups, Moment::Newest).ok();
+        let Some(plan) = plan.filter(|plan| plan.revision >= revision_min) else {
+            tracing::warn!(keyspace, "a backup is missing in the store: a full one follows");
+            return Ok(false);
+        };
+
         let key = self.newest_key();
-        // Those in between have the key of one of them.
+        // Those in between are younger than the first, and have the key of one of the two.
         for name in plan.history.first().into_iter().chain([&plan.tables]) {
-            if self.folder.is_unreadable(name, key.as_ref()).await? {
-                tracing::info!(
-                    keyspace = self.tenant_name(),
-                    "the newest key cannot read the last backups: a full one follows"
-                );
-                return Ok(true);
+            match self.folder.read_beginning(name, key.as_ref()).await? {
+                Beginning::Sound => continue,
+                Beginning::Unreadable => tracing::info!(
+                    keyspace,
+                    "the newest key cannot read the last backups, or the store has archived them: \
+                     a full one follows"
+                ),
+                Beginning::Damaged | Beginning::Missing => tracing::warn!(
+                    keyspace,
+                    backup = %name,
+                    "a backup is damaged or missing: a full one follows"
+                ),
             }
+            return Ok(false);
         }
-        Ok(false)
+        Ok(true)
     }
 
     async fn write_full(&self, branch: Branch) -> Result<BackupName> {
@@ -257,11 +276,11 @@ impl Archiver {
         if self.unreadable.borrow().contains(name) {
             return true;
         }
-        let read = self.folder.is_unreadable(name, self.master_keys().as_ref()).await;
-        if matches!(read, Ok(true)) {
+        let read = self.folder.read_beginning(name, self.master_keys().as_ref()).await;
+        if matches!(read, Ok(Beginning::Unreadable)) {
             self.unreadable.borrow_mut().insert(*name);
         }
-        read.unwrap_or(true)
+        matches!(read, Ok(Beginning::Unreadable) | Err(_))
     }
 
     /// The present state, with a hold on what follows it. The hold must exist before the long write: meanwhile, a compaction can

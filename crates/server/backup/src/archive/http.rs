@@ -20,7 +20,7 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use metastore_dial::Connector as TcpConnector;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -30,19 +30,29 @@ use object_store::client::{
 use rustls::{CertificateError, ClientConfig};
 use thread_group::task;
 use tls::Authorities;
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tower::Service as _;
+use tower::util::MapResponse;
 
+use super::progress::{WatchedBody, unless_stalled};
 use super::proxy::{Proxies, Proxy};
 
 const NO_AUTHORITY: &str =
     "the system trusts no CA: install ca-certificates, or set AWS_CA_BUNDLE to the CA of the store";
 
 /// Connects to a store or a proxy, with TLS if its URL says so.
-type Dialer = HttpsConnector<TcpConnector>;
+type Dialer = HttpsConnector<MapResponse<TcpConnector, fn(Socket) -> Socket>>;
+
+type Socket = TokioIo<TcpStream>;
+
+/// What an upload may leave in the buffers of hyper, and again in those of the kernel. Their
+/// progress cannot be seen, so they must drain within the time for a response.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct Connector {
-    /// The longest time until an answer begins, and between two parts of it.
+    /// The longest time between two parts of a request or its answer.
     answer_max: Duration,
     proxies: Proxies,
     /// The error says why there are none. A store without TLS works then too.
@@ -52,9 +62,9 @@ pub(super) struct Connector {
 #[derive(Debug)]
 struct Service {
     dialer: Dialer,
-    direct: Client<Dialer, HttpRequestBody>,
+    direct: Client<Dialer, WatchedBody>,
     /// If there is a proxy for `https`.
-    tunneled: Option<Client<HttpsConnector<Tunnel<Dialer>>, HttpRequestBody>>,
+    tunneled: Option<Client<HttpsConnector<Tunnel<Dialer>>, WatchedBody>>,
     proxies: Proxies,
     /// Why no request with TLS can succeed.
     tls_error: Option<String>,
@@ -78,7 +88,7 @@ fn authorities() -> Result<Authorities, String> {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        let tcp = TcpConnector::new(self.answer_max);
+        let tcp = MapResponse::new(TcpConnector::new(self.answer_max), limit_unsent as fn(_) -> _);
         let tls = ClientConfig::builder_with_provider(Arc::new(tls::all_algorithms()))
             .with_safe_default_protocol_versions()
             .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })?;
@@ -102,8 +112,18 @@ impl HttpConnector for Connector {
     }
 }
 
-fn client<C: Connect + Clone>(connector: C) -> Client<C, HttpRequestBody> {
-    Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector)
+fn limit_unsent(socket: Socket) -> Socket {
+    // Without this option, a slow upload only needs a longer timeout.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(socket.inner()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    socket
+}
+
+fn client<C: Connect + Clone>(connector: C) -> Client<C, WatchedBody> {
+    Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .http1_max_buf_size(UNSENT_BYTES_MAX as usize)
+        .build(connector)
 }
 
 #[async_trait::async_trait]
@@ -112,17 +132,16 @@ impl HttpService for Service {
         &self,
         request: Request<HttpRequestBody>,
     ) -> Result<Response<HttpResponseBody>, HttpError> {
-        let answer = tokio::time::timeout(self.answer_max, self.send(request)).await;
-        let answer = answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))??;
+        let progress = Arc::new(Notify::new());
+        let request = request.map(|body| WatchedBody::new(body, Arc::clone(&progress)));
+
+        let answer = unless_stalled(self.send(request), &progress, self.answer_max).await?;
         Ok(answer.map(|body| limited(body, self.answer_max)))
     }
 }
 
 impl Service {
-    async fn send(
-        &self,
-        request: Request<HttpRequestBody>,
-    ) -> Result<Response<Incoming>, HttpError> {
+    async fn send(&self, request: Request<WatchedBody>) -> Result<Response<Incoming>, HttpError> {
         let is_tls = request.uri().scheme() == Some(&Scheme::HTTPS);
         if is_tls && let Some(error) = &self.tls_error {
             // Requests that fail with this kind are not repeated.
@@ -140,7 +159,7 @@ impl Service {
     async fn forward(
         &self,
         proxy: &Proxy,
-        mut request: Request<HttpRequestBody>,
+        mut request: Request<WatchedBody>,
     ) -> Result<Response<Incoming>, HttpError> {
         let failed = |error| HttpError::new(HttpErrorKind::Request, error);
         let socket = self.dialer.clone().call(proxy.url.clone()).await.map_err(|error| {

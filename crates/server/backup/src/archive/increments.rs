@@ -10,9 +10,14 @@ use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use storage::archive::{BackupName, Branch, Increment, branches, tables_digest};
 use telemetry::metrics::METRICS;
+use tokio::sync::SemaphorePermit;
 
 use super::comparison::Relation;
 use super::{Archiver, Position, now_ms};
+
+/// The increments of all keyspaces that are written at the same time. It is one part of an upload,
+/// so that many small ones take no more memory than a large one.
+pub(super) const INCREMENT_BYTES_MAX: u32 = 5 << 20;
 
 /// The state that was saved last.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,6 +52,7 @@ impl Archiver {
         if is_early && !self.delays_compaction() && !self.is_deleted() {
             return;
         }
+        let begun = Instant::now();
         let mut saved = schedule.saved.get();
         match self.write_increment(&mut saved).await {
             Ok(()) => schedule.is_failing.set(false),
@@ -64,7 +70,7 @@ impl Archiver {
             }
         }
         schedule.saved.set(saved);
-        schedule.due.set(Some(Instant::now() + interval));
+        schedule.due.set(Some(begun + interval));
     }
 
     fn delays_compaction(&self) -> bool {
@@ -115,6 +121,7 @@ impl Archiver {
             let increment = Increment::new(view, continued.revision.max(held_after))?;
             let name = increment.name(continued.branch, now_ms());
             let checkpoint = CheckpointWriter::new(Arc::new(increment), self.folder.cluster())?;
+            let _memory = self.reserve_memory(checkpoint.total_bytes()).await?;
             self.folder.write(&name, checkpoint, self.master_keys().as_ref()).await?;
             self.checked.set(Some(name));
             METRICS.backup("increment", true);
@@ -123,6 +130,12 @@ impl Archiver {
         *last = Some(now);
         self.age.note_current(time_ms);
         Ok(())
+    }
+
+    /// An increment that is larger than the budget is written alone.
+    async fn reserve_memory(&self, increment_bytes: u64) -> Result<SemaphorePermit<'_>> {
+        let bytes = u32::try_from(increment_bytes).unwrap_or(u32::MAX);
+        Ok(self.increment_memory.acquire_many(bytes.min(INCREMENT_BYTES_MAX)).await?)
     }
 
     /// Reads the last backup back, unless this member has done it already. It must be whole, and the data must continue it.

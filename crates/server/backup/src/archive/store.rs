@@ -14,23 +14,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use config::StoreTimeouts;
 use conventions::progress::hidden;
-use futures_util::TryStreamExt as _;
-use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3ConfigKey as Key, Checksum};
+use object_store::client::HttpConnector as _;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use state::checkpoint::{CheckpointError, CheckpointWriter};
 use state::mvcc::record::Record;
 use state::{ClusterId, Revision};
 use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup, Branch, Checked};
 use storage::encryption::MasterKeys;
 
+use super::address::{self, Address, Bucket};
 use super::download::{Download, Received};
 use super::http::Connector;
 use super::label::{KeyspaceLabel, LABEL_PREFIX};
+use super::listing::{BucketLister, Lister, Listing};
 use super::permissions;
 use super::proxy::Proxies;
 use super::retry::RetryConnector;
@@ -45,19 +47,26 @@ const DOWNLOADS_MAX: usize = 2;
 /// An incomplete backup in a directory is deleted if nobody has written to it for this time.
 pub(crate) const BACKUP_ABANDONED: Duration = Duration::from_secs(3600);
 
-/// The prefix of addresses in S3.
-const S3: &str = "s3://";
+/// The error of S3 for an object that a lifecycle rule has moved to an archive such as Glacier.
+const ARCHIVED_CODE: &str = "InvalidObjectState";
 
 /// A place for the backups of any number of clusters.
 #[derive(Clone, Debug)]
 pub struct BackupStore {
-    store: Arc<dyn ObjectStore>,
-    uploader: Arc<Uploader>,
-    /// For how long a download resumes. A file is read only once.
-    retry_max: Duration,
+    /// The error says what is wrong with the settings. Every request fails with it.
+    access: Result<Arc<Access>, Arc<str>>,
     prefix: ObjectPath,
     /// Files can be opened there.
     directory: Option<PathBuf>,
+}
+
+#[derive(Debug)]
+struct Access {
+    objects: Arc<dyn ObjectStore>,
+    lister: Lister,
+    uploader: Uploader,
+    /// For how long a download resumes. A file is read only once.
+    retry_max: Duration,
 }
 
 /// The backups of one keyspace of a cluster.
@@ -71,8 +80,18 @@ pub struct BackupFolder {
 #[derive(Debug)]
 pub(super) enum Stored {
     Whole(Checked),
-    /// It needs another key, or a newer release.
+    /// It needs another key or a newer release, or the store has archived it.
     Unreadable,
+}
+
+/// What the beginning of a backup shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Beginning {
+    Sound,
+    /// See [`Stored::Unreadable`].
+    Unreadable,
+    Damaged,
+    Missing,
 }
 
 /// A complete download that is not a whole backup.
@@ -85,22 +104,90 @@ fn is_unreadable(bad: &BadBackup) -> bool {
     matches!(bad, BadBackup::Key(_) | BadBackup::Content(CheckpointError::Newer { .. }))
 }
 
+fn is_archived(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| cause.to_string().contains(ARCHIVED_CODE))
+}
+
 /// Whether this is the address of a store, and not a file.
 pub fn is_store(address: &str) -> bool {
-    address.starts_with(S3) || Path::new(address).is_dir()
+    address::is_url(address) && !Path::new(address).exists() || Path::new(address).is_dir()
+}
+
+impl Access {
+    fn of_bucket(bucket: &Bucket, timeouts: StoreTimeouts, warn: fn(&str)) -> Result<Access> {
+        let connector = Connector::new(timeouts.answer, Proxies::from_env());
+        let connector = RetryConnector { connector, time_max: timeouts.retry, warn };
+        let client = connector.connect(&ClientOptions::default())?;
+
+        let builder = bucket
+            .builder
+            .clone()
+            .with_http_connector(connector)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            // Not every store can delete several objects with one request.
+            .with_disable_bulk_delete(true);
+        let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256);
+        let objects = Arc::new(builder.build().context("the variables of AWS")?);
+
+        let is_signed = !bucket.is_on(Key::SkipSignature);
+        let lister = match bucket.is_on(Key::S3Express) {
+            true => Lister::Library(Arc::clone(&objects) as _),
+            false => Lister::Bucket(BucketLister {
+                client,
+                url: bucket.url(),
+                region: bucket.region(),
+                credentials: is_signed.then(|| Arc::clone(objects.credentials())),
+                is_paid_by_requester: bucket.is_on(Key::RequestPayer),
+            }),
+        };
+
+        let uploader = Uploader::new(Arc::clone(&objects) as _, Arc::new(with_checksums.build()?));
+        Ok(Access { objects, lister, uploader, retry_max: timeouts.retry })
+    }
+
+    fn of_directory(directory: &Path) -> Result<Access> {
+        ensure!(directory.is_dir(), "there is no folder {}", directory.display());
+        let files = LocalFileSystem::new_with_prefix(directory)?.with_fsync(true);
+        let objects: Arc<dyn ObjectStore> = Arc::new(files);
+
+        Ok(Access {
+            lister: Lister::Library(Arc::clone(&objects)),
+            uploader: Uploader::new(Arc::clone(&objects), Arc::clone(&objects)),
+            objects,
+            retry_max: Duration::ZERO,
+        })
+    }
 }
 
 impl BackupStore {
-    /// Opens a store for writing. A directory is created if it does not exist.
+    /// Checks the settings of a store. It creates nothing, and sends no request.
     ///
     /// # Errors
-    /// It is not an address, or the directory cannot be created.
+    /// It is not an address, or a variable is invalid.
+    pub fn check(address: &str, timeouts: StoreTimeouts) -> Result<()> {
+        match Address::parse(address)? {
+            Address::Directory(_) => Ok(()),
+            Address::Bucket(bucket) => Access::of_bucket(&bucket, timeouts, |_| {}).map(drop),
+        }
+    }
+
+    /// Opens a store for writing. A directory is created if it does not exist. With invalid
+    /// settings the backups fail, and the member still serves its data.
+    ///
+    /// # Errors
+    /// The directory cannot be created.
     pub fn create(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
-        if !address.starts_with(S3) {
-            let created = permissions::create_directory(Path::new(address));
+        if let Err(error) = BackupStore::check(address, timeouts) {
+            let access = Err(format!("--backup-store: {error:#}").into());
+            return Ok(BackupStore { access, prefix: ObjectPath::default(), directory: None });
+        }
+
+        let parsed = Address::parse(address)?;
+        if let Address::Directory(directory) = &parsed {
+            let created = permissions::create_directory(directory);
             created.with_context(|| format!("create {address}"))?;
         }
-        BackupStore::connect(address, timeouts, |text| tracing::warn!("{text}"))
+        BackupStore::connect(parsed, timeouts, |text| tracing::warn!("{text}"))
     }
 
     /// Opens a store that exists, for a command.
@@ -108,45 +195,38 @@ impl BackupStore {
     /// # Errors
     /// It is not an address, or the directory does not exist.
     pub fn open(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
+        // Releases up to 0.3.0 have written to a directory with the name of any unknown address.
+        let parsed = match Address::parse(address) {
+            Err(_) if Path::new(address).is_dir() => Address::Directory(address.into()),
+            parsed => parsed?,
+        };
+
         let warn = |text: &str| drop(hidden(|| writeln!(std::io::stderr(), "warning: {text}")));
-        BackupStore::connect(address, timeouts, warn)
+        BackupStore::connect(parsed, timeouts, warn)
     }
 
-    fn connect(address: &str, timeouts: StoreTimeouts, warn: fn(&str)) -> Result<BackupStore> {
-        let Some(place) = address.strip_prefix(S3) else {
-            ensure!(Path::new(address).is_dir(), "there is no folder {address}");
-            let files = LocalFileSystem::new_with_prefix(address)?.with_fsync(true);
-            let store: Arc<dyn ObjectStore> = Arc::new(files);
-            return Ok(BackupStore {
-                uploader: Uploader::new(Arc::clone(&store), Arc::clone(&store)).into(),
-                store,
-                retry_max: Duration::ZERO,
+    fn connect(address: Address, timeouts: StoreTimeouts, warn: fn(&str)) -> Result<BackupStore> {
+        Ok(match address {
+            Address::Directory(directory) => BackupStore {
+                access: Ok(Access::of_directory(&directory)?.into()),
                 prefix: ObjectPath::default(),
-                directory: Some(address.into()),
-            });
-        };
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-        if bucket.is_empty() {
-            bail!("{address} has no bucket");
-        }
-
-        let connector = Connector::new(timeouts.answer, Proxies::from_env());
-        let builder = AmazonS3Builder::from_env()
-            .with_bucket_name(bucket)
-            .with_http_connector(RetryConnector { connector, time_max: timeouts.retry, warn })
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            // Not every store can delete several objects with one request.
-            .with_disable_bulk_delete(true);
-        let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?;
-        let store: Arc<dyn ObjectStore> = Arc::new(builder.build()?);
-
-        Ok(BackupStore {
-            uploader: Uploader::new(Arc::clone(&store), Arc::new(with_checksums)).into(),
-            store,
-            retry_max: timeouts.retry,
-            prefix: ObjectPath::parse(prefix.trim_end_matches('/'))?,
-            directory: None,
+                directory: Some(directory),
+            },
+            Address::Bucket(bucket) => BackupStore {
+                access: Ok(Access::of_bucket(&bucket, timeouts, warn)?.into()),
+                prefix: bucket.prefix,
+                directory: None,
+            },
         })
+    }
+
+    fn access(&self) -> Result<&Access> {
+        self.access.as_deref().map_err(|reason| anyhow!("{reason}"))
+    }
+
+    async fn list(&self, folder: &ObjectPath, after: &str) -> Result<Listing> {
+        let listing = self.access()?.lister.list(folder, after).await;
+        listing.with_context(|| format!("list the backups in {folder}"))
     }
 
     /// The clusters that have backups, and the ids of tenants that look like clusters.
@@ -154,11 +234,9 @@ impl BackupStore {
     /// # Errors
     /// The store cannot be read.
     pub async fn clusters(&self) -> Result<Vec<ClusterId>> {
-        let content = self.store.list_with_delimiter(Some(&self.prefix)).await?;
-        let ids = content.common_prefixes.iter().filter_map(|prefix| {
-            let name = prefix.filename().filter(|name| name.len() == 16)?;
-            u64::from_str_radix(name, 16).ok().map(ClusterId)
-        });
+        let folders = self.list(&self.prefix, "").await?.folders;
+        let names = folders.iter().filter(|name| name.len() == 16);
+        let ids = names.filter_map(|name| u64::from_str_radix(name, 16).ok().map(ClusterId));
         Ok(ids.collect())
     }
 
@@ -199,11 +277,8 @@ impl BackupFolder {
     }
 
     async fn list_after(&self, least: Revision) -> Result<Vec<BackupName>> {
-        let (folder, offset) = (self.path(), self.path().join(BackupName::before(least)));
-        let files = self.store.store.list_with_offset(Some(&folder), &offset);
-        let names = files
-            .try_filter_map(async |file| Ok(file.location.filename().and_then(BackupName::parse)));
-        names.try_collect().await.with_context(|| format!("list the backups in {folder}"))
+        let files = self.store.list(&self.path(), &BackupName::before(least)).await?.files;
+        Ok(files.keys().filter_map(|name| BackupName::parse(name)).collect())
     }
 
     /// `None` unless these are the backups of a tenant.
@@ -218,16 +293,14 @@ impl BackupFolder {
     }
 
     async fn labels(&self) -> Result<Vec<KeyspaceLabel>> {
-        let (folder, offset) = (self.path(), self.path().join(LABEL_PREFIX));
-        let files = self.store.store.list_with_offset(Some(&folder), &offset);
-        let files: Vec<_> = files.try_collect().await.with_context(|| format!("list {folder}"))?;
-        let labels =
-            files.iter().filter_map(|file| KeyspaceLabel::parse(file.location.filename()?));
+        let files = self.store.list(&self.path(), LABEL_PREFIX).await?.files;
+        let labels = files.keys().filter_map(|name| KeyspaceLabel::parse(name));
         Ok(labels.filter(|label| label.directory() == self.cluster).collect())
     }
 
     pub(super) async fn write_label(&self, label: &KeyspaceLabel) -> Result<()> {
-        let put = async |path: &ObjectPath| self.store.uploader.put(path, PutPayload::new()).await;
+        let uploader = &self.store.access()?.uploader;
+        let put = async |path: &ObjectPath| uploader.put(path, PutPayload::new()).await;
         self.write_private(&label.to_string(), put).await
     }
 
@@ -257,7 +330,8 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<()> {
         let content = BackupContent::new(name, checkpoint, master)?;
-        let upload = async |path: &ObjectPath| self.store.uploader.upload(path, content).await;
+        let uploader = &self.store.access()?.uploader;
+        let upload = async |path: &ObjectPath| uploader.upload(path, content).await;
         self.write_private(&name.to_string(), upload).await?;
 
         // It was written by this release and with this key, so every complaint means damage.
@@ -270,7 +344,10 @@ impl BackupFolder {
         name: &BackupName,
         master: Option<&MasterKeys>,
     ) -> Result<Stored> {
-        self.check_for(|bad| !is_unreadable(bad), name, master).await
+        match self.check_for(|bad| !is_unreadable(bad), name, master).await {
+            Err(error) if is_archived(&error) => Ok(Stored::Unreadable),
+            checked => checked,
+        }
     }
 
     /// Damage is proved by two downloads with the same bytes, as many as the store lists. Anything
@@ -340,15 +417,26 @@ impl BackupFolder {
         Ok(read.with_context(|| format!("read {path}"))?.map(|checked| checked.newest))
     }
 
-    /// Whether the beginning of a backup shows that it needs another key, or a newer release.
-    pub(super) async fn is_unreadable(
+    /// # Errors
+    /// The store has failed, which says nothing about the backup.
+    pub(super) async fn read_beginning(
         &self,
         name: &BackupName,
         master: Option<&MasterKeys>,
-    ) -> Result<bool> {
+    ) -> Result<Beginning> {
         let path = self.path_of(name);
-        let read = self.read(&path, master, None, BACKUP_HEADING_BYTES).await;
-        Ok(read.with_context(|| format!("read {path}"))?.is_err_and(|bad| is_unreadable(&bad)))
+        let is_missing = |error: &anyhow::Error| {
+            matches!(error.downcast_ref(), Some(object_store::Error::NotFound { .. }))
+        };
+
+        match self.read(&path, master, None, BACKUP_HEADING_BYTES).await {
+            Ok(Ok(_)) => Ok(Beginning::Sound),
+            Ok(Err(bad)) if is_unreadable(&bad) => Ok(Beginning::Unreadable),
+            Ok(Err(_)) => Ok(Beginning::Damaged),
+            Err(error) if is_archived(&error) => Ok(Beginning::Unreadable),
+            Err(error) if is_missing(&error) => Ok(Beginning::Missing),
+            Err(error) => Err(error).with_context(|| format!("read {path}")),
+        }
     }
 
     async fn read(
@@ -362,12 +450,13 @@ impl BackupFolder {
     }
 
     async fn begin_download(&self, path: &ObjectPath) -> Result<Download<'_>> {
-        Download::begin(&*self.store.store, path, self.store.retry_max).await
+        let Access { objects, retry_max, .. } = self.store.access()?;
+        Download::begin(&**objects, path, *retry_max).await
     }
 
     pub(super) async fn delete(&self, name: &BackupName) -> Result<()> {
         let path = self.path_of(name);
-        match self.store.store.delete(&path).await {
+        match self.store.access()?.objects.delete(&path).await {
             // Another member was faster.
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(error).with_context(|| format!("delete {path}")),
@@ -407,12 +496,8 @@ impl BackupFolder {
 
     /// The sizes of all backups.
     pub(crate) async fn sizes_bytes(&self) -> Result<BTreeMap<BackupName, u64>> {
-        let folder = self.path();
-        let files = self.store.store.list(Some(&folder));
-        let files: Vec<_> = files.try_collect().await.with_context(|| format!("list {folder}"))?;
-        let sizes = files
-            .iter()
-            .filter_map(|file| Some((BackupName::parse(file.location.filename()?)?, file.size)));
+        let files = self.store.list(&self.path(), "").await?.files;
+        let sizes = files.iter().filter_map(|(name, size)| Some((BackupName::parse(name)?, *size)));
         Ok(sizes.collect())
     }
 

@@ -106,6 +106,7 @@ impl Archive {
                     "keyspace {} is newer than the backup of the catalog, and is left out: `metastore snapshot export` saves it",
                     label.name
                 ));
+                opened.missing.push(label.name.clone());
             }
         }
         if lacks_tenants(&*opened.view())? {

@@ -27,6 +27,10 @@ pub(crate) struct Opened {
     pub(crate) _copies: Option<Copies>,
     /// When the state was current, if the source says it.
     pub(crate) as_of: Option<SystemTime>,
+    /// The same for the tenants that have backups of their own.
+    pub(crate) tenant_times: BTreeMap<KeyspaceId, SystemTime>,
+    /// The tenants whose data the source lacks, although the old cluster has had them.
+    pub(crate) missing: Vec<String>,
     /// The newest revision of each keyspace in the old cluster, if the source says it.
     pub(crate) newest: BTreeMap<KeyspaceId, Revision>,
     /// The names of the tenants that were left out on request, in order.
@@ -42,6 +46,8 @@ impl Opened {
             _lock: None,
             _copies: None,
             as_of: None,
+            tenant_times: BTreeMap::new(),
+            missing: Vec::new(),
             newest: BTreeMap::new(),
             skipped: Vec::new(),
         }

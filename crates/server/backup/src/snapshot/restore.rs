@@ -22,6 +22,7 @@ use storage::data_dir::{DataDir, DataDirError, Stamp};
 use storage::encryption::MasterKeys;
 use storage::restore::{BackupFormat, NewMember, Progress, RestoredState, RevisionBump, restore};
 
+use super::drill;
 use super::keyspaces::require_tenants;
 use super::opened::Opened;
 use super::progress::Reporter;
@@ -135,7 +136,13 @@ pub(crate) fn write_data_dir(
     }
     let done = if is_dry_run { "would create" } else { "created" };
     let revision = state.revision().0;
-    let text = format!("{done} {}{remark}", summary(&member, opened, revision, tenant_count));
+    let keyspaces = drill::keyspaces(&state, opened, cluster)?;
+    let mut text = format!("{done} {}{remark}", summary(&member, opened, revision, tenant_count));
+    if is_dry_run {
+        text += &drill::lines(&keyspaces);
+        drill::check(opened, &text)?;
+    }
+
     let json = json!({
         "data_dir": config.data_dir.to_string_lossy(),
         "created": !is_dry_run,
@@ -145,6 +152,7 @@ pub(crate) fn write_data_dir(
         "revision": revision,
         "as_of": opened.as_of_time(),
         "tenants": tenant_count,
+        "keyspaces": keyspaces,
         "skipped_keyspaces": opened.skipped,
         "warnings": opened.warnings().into_iter().chain(remark.lines()).collect::<Vec<_>>(),
     });

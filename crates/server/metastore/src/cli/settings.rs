@@ -54,10 +54,11 @@ fn check(loaded: &Loaded) -> Outcome {
     }
 }
 
-/// Reads the certificates and keys that the settings name.
+/// Reads the certificates and keys that the settings name, and checks the store of the backups.
 pub(super) fn check_files(config: &Config) -> anyhow::Result<()> {
     encryption_key::read(config.encryption_key.as_ref())?;
     config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
+    config.backup.as_ref().map(backup::archive::check).transpose()?;
     tls::check_files(&config.client_tls).context("TLS for clients")?;
     tls::check_files(&config.peer_tls).context("TLS for other members")
 }

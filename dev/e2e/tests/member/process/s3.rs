@@ -55,6 +55,16 @@ pub(crate) enum Fault {
     Once(Failure),
     /// Every response is late.
     Far,
+    /// It receives a megabyte a second.
+    SlowUplink,
+    ExpiredToken,
+    NoBucket,
+    /// It knows only the first version of lists, which has markers.
+    NoTokens,
+    /// It rejects a list with both `start-after` and a token.
+    OneCursor,
+    /// Every page of a list is the first.
+    NoPages,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +86,8 @@ struct Content {
     /// Objects that the fault has hit.
     faults: usize,
     objects: BTreeMap<String, Bytes>,
+    /// The objects that are listed, but cannot be read.
+    archived: BTreeSet<String>,
     /// The parts of objects that are not complete, by key and number.
     parts: BTreeMap<(String, u32), Bytes>,
     /// Objects that were written in parts.
@@ -92,6 +104,8 @@ impl S3 {
     /// Serves until the end of the process.
     pub(crate) fn start() -> S3 {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        // Otherwise a slow uplink would end in the buffers of this machine.
+        socket2::SockRef::from(&listener).set_recv_buffer_size(128 << 10).expect("a socket");
         listener.set_nonblocking(true).expect("a socket");
         let address = listener.local_addr().expect("it is bound");
         let s3 = S3 { address, content: Arc::default() };
@@ -115,6 +129,19 @@ impl S3 {
 
     pub(crate) fn keys(&self) -> Vec<String> {
         self.content.lock().expect("nobody panics with it").objects.keys().cloned().collect()
+    }
+
+    /// Creates, replaces or deletes an object.
+    pub(crate) fn set_object(&self, key: &str, content: Option<&'static str>) {
+        let objects = &mut self.content.lock().expect("nobody panics with it").objects;
+        match content {
+            Some(content) => objects.insert(key.to_owned(), content.into()),
+            None => objects.remove(key),
+        };
+    }
+
+    pub(crate) fn archive(&self, key: &str) {
+        self.content.lock().expect("nobody panics with it").archived.insert(key.to_owned());
     }
 
     /// How many objects were written in parts.
@@ -162,7 +189,9 @@ impl S3 {
                 reject(request, StatusCode::SERVICE_UNAVAILABLE).await
             }
             Some(Fault::ObjectLock) => reject(request, StatusCode::BAD_REQUEST).await,
-            _ => self.answer(request).await,
+            Some(Fault::ExpiredToken) => reject(request, StatusCode::FORBIDDEN).await,
+            Some(Fault::NoBucket) => reject(request, StatusCode::NOT_FOUND).await,
+            _ => self.answer(request, fault == Some(Fault::SlowUplink)).await,
         };
 
         let (mut head, body) = response.into_parts();
@@ -209,9 +238,18 @@ impl S3 {
         Ok(Response::from_parts(head, StreamBody::new(frames.boxed())))
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        let (head, body) = request.into_parts();
-        let Ok(body) = body.collect().await else { return status(StatusCode::BAD_REQUEST) };
+    async fn answer(&self, request: Request<Incoming>, is_slow: bool) -> Response<Full<Bytes>> {
+        let (head, mut frames) = request.into_parts();
+        let mut body = Vec::new();
+        while let Some(frame) = frames.frame().await {
+            let Ok(frame) = frame else { return status(StatusCode::BAD_REQUEST) };
+            let data = frame.into_data().unwrap_or_default();
+            if is_slow {
+                tokio::time::sleep(Duration::from_micros(data.len() as u64)).await;
+            }
+            body.extend_from_slice(&data);
+        }
+
         let signature = head.headers.get("authorization").and_then(|value| value.to_str().ok());
         if !signature.is_some_and(|text| text.starts_with("AWS4-HMAC-SHA256 Credential=tester/")) {
             return status(StatusCode::FORBIDDEN);
@@ -224,7 +262,7 @@ impl S3 {
         let mut content = self.content.lock().expect("nobody panics with it");
         match path.split_once('/') {
             None if path == BUCKET => content.list(&query),
-            Some((BUCKET, key)) => content.object(&head.method, key, &query, body.to_bytes()),
+            Some((BUCKET, key)) => content.object(&head.method, key, &query, body.into()),
             _ => status(StatusCode::NOT_FOUND),
         }
     }
@@ -235,6 +273,8 @@ impl Content {
         let line = format!("{} {}", request.method(), request.uri());
         let strikes = match self.fault? {
             Fault::Full | Fault::Damage => false,
+            Fault::NoTokens | Fault::OneCursor | Fault::NoPages => false,
+            Fault::SlowUplink | Fault::ExpiredToken | Fault::NoBucket => true,
             Fault::ObjectLock => {
                 line.starts_with("PUT") && !request.headers().contains_key("x-amz-checksum-sha256")
             }
@@ -259,32 +299,40 @@ impl Content {
 
     fn list(&self, query: &BTreeMap<String, String>) -> Response<Full<Bytes>> {
         let text = |name| query.get(name).map_or("", String::as_str);
-        let after = text("start-after").max(text("continuation-token"));
-        let (prefix, has_folders) = (text("prefix"), text("delimiter") == "/");
-        let mut xml = "<ListBucketResult>".to_owned();
-        let (mut folders, mut last, mut count) = (BTreeSet::new(), "", 0);
-        let keys = self.objects.iter().filter(|(key, _)| key.starts_with(prefix));
-        for (key, object) in keys.filter(|(key, _)| key.as_str() > after) {
-            if let Some((folder, _)) = key[prefix.len()..].split_once('/').filter(|_| has_folders) {
-                folders.insert(format!("{prefix}{folder}/"));
-                continue;
+        let cursors = [text("marker"), text("start-after"), text("continuation-token")];
+        let after = match self.fault {
+            Some(Fault::OneCursor) if !cursors[1..].contains(&"") => {
+                return status(StatusCode::BAD_REQUEST);
             }
-            if count == PAGE_KEYS {
-                let token = format!("<NextContinuationToken>{last}</NextContinuationToken>");
-                xml.push_str(&token);
-                break;
-            }
-            (last, count) = (key, count + 1);
-            write!(
-                xml,
-                "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>{MODIFIED}</LastModified></Contents>",
-                object.len()
-            )
-            .expect("a string");
+            Some(Fault::NoTokens) => text("marker"),
+            Some(Fault::NoPages) => "",
+            _ => cursors.into_iter().max().unwrap_or_default(),
+        };
+
+        // A folder has no size.
+        let prefix = text("prefix");
+        let entries = self.objects.iter().filter_map(|(key, object)| {
+            let slash = key.strip_prefix(prefix)?.find('/').filter(|_| text("delimiter") == "/");
+            let folder = slash.map(|at| (&key[..=prefix.len() + at], None));
+            Some(folder.unwrap_or((key, Some(object.len()))))
+        });
+        let entries: BTreeMap<_, _> = entries.filter(|(name, _)| *name > after).collect();
+
+        let is_cut = entries.len() > PAGE_KEYS;
+        let mut xml = format!("<ListBucketResult><IsTruncated>{is_cut}</IsTruncated>");
+        for (name, size) in entries.iter().take(PAGE_KEYS) {
+            let time = format!("<LastModified>{MODIFIED}</LastModified>");
+            xml += &match size {
+                Some(size) => {
+                    format!("<Contents><Key>{name}</Key><Size>{size}</Size>{time}</Contents>")
+                }
+                None => format!("<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>"),
+            };
         }
-        for folder in folders {
-            write!(xml, "<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>")
-                .expect("a string");
+
+        let has_token = is_cut && !matches!(self.fault, Some(Fault::NoTokens | Fault::NoPages));
+        if let Some(last) = entries.keys().nth(PAGE_KEYS - 1).filter(|_| has_token) {
+            write!(xml, "<NextContinuationToken>{last}</NextContinuationToken>").expect("a string");
         }
         Response::new(Full::from(xml + "</ListBucketResult>"))
     }
@@ -340,6 +388,10 @@ impl Content {
             Method::DELETE => {
                 self.objects.remove(&key);
                 status(StatusCode::NO_CONTENT)
+            }
+            Method::GET if self.archived.contains(&key) => {
+                let xml = Full::from("<Error><Code>InvalidObjectState</Code></Error>");
+                Response::builder().status(StatusCode::FORBIDDEN).body(xml).expect("a valid head")
             }
             // The library sends no body after HEAD.
             _ => self

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use e2e::until;
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -56,6 +57,11 @@ pub(crate) const FAULTS: &[Fault] = &[
         job: "backups",
         flags: &[NO_SYNCS, "--backup-store=FOLDER/backups", "--backup-increment-interval=200ms"],
         inject: break_store_of_backups,
+    },
+    Fault {
+        job: "writer",
+        flags: &[NO_SYNCS, "--backup-store=FOLDER/backups"],
+        inject: end_leadership,
     },
     Fault {
         job: "panic",
@@ -172,6 +178,17 @@ fn break_store_of_backups(member: &FaultyMember, alerts: &Alerts<'_>) {
     alerts.expect_while(&["MetaStoreBackupsFail", "MetaStoreKeyspaceBackupOld"], || {
         member.put(1).expect("it goes on")
     });
+}
+
+/// A second voter that never starts takes the quorum away, so nobody writes the backups.
+fn end_leadership(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", silent.local_addr().expect("it is bound"));
+    let add = pb::MemberAddRequest { peer_ur_ls: vec![url], is_learner: false };
+    let added = member.call(async |it| ClusterClient::new(it).member_add(add.clone()).await);
+    added.expect("a single member may add one");
+
+    alerts.expect(&["MetaStoreBackupsStopped", "MetaStoreNoLeader", "MetaStoreMemberDisconnected"]);
 }
 
 fn expire_certificate(member: &FaultyMember, alerts: &Alerts<'_>) {

@@ -205,21 +205,26 @@ async fn a_tenant_of_another_history_is_not_reported_as_left_out() {
 }
 
 #[tokio::test]
-async fn an_idle_tenant_does_not_touch_the_store() {
+async fn an_idle_tenant_gets_a_new_backup_only_if_its_last_one_is_gone() {
     let cluster = Cluster::start(Duration::ZERO).await;
     let id = cluster.create("shop").await;
     cluster.put(id, "1").await;
     cluster.back_up().await;
-    // Any turn that looked at the store would write a full backup.
     let folder = cluster.folder(id);
-    for name in folder.list().await.expect("a list") {
-        folder.delete(&name).await.expect("deleted");
-    }
+    let written = folder.list().await.expect("a list");
+
     for _ in 0..3 {
         cluster.put(KeyspaceId::DEFAULT, "busy").await;
         cluster.back_up().await;
     }
-    assert_eq!(folder.list().await.expect("a list"), []);
+    assert_eq!(folder.list().await.expect("a list"), written);
+
+    for name in &written {
+        folder.delete(name).await.expect("deleted");
+    }
+    cluster.back_up().await;
+    assert_eq!(cluster.exported(""), Some("1".into()));
+
     // The revision stays the same.
     cluster
         .propose(id, Operation::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600, ttl_min_s: 0 }))

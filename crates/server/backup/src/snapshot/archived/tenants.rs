@@ -97,11 +97,14 @@ impl Tenants<'_> {
                 default.warn(&format!(
                     "keyspace {name} has no backup from before this time: it is empty, and has no users"
                 ));
+                default.missing.push(name.clone());
                 return Ok(None);
             }
             plan => plan.map_err(|error| with_name(error.into()))?,
         };
         warn_of_branches(default, name, &backups, &plan);
-        Ok(Some(reading.open(directory, &plan, report).map_err(with_name)?.view()))
+        let opened = reading.open(directory, &plan, report).map_err(with_name)?;
+        default.tenant_times.extend(opened.as_of.map(|time| (id, time)));
+        Ok(Some(opened.view()))
     }
 }
