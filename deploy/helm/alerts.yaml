@@ -201,18 +201,6 @@ groups:
           summary: "no member writes backups to the store {{ $labels.store }}: the leader lacks it"
           runbook_url: docs/operations/backup.md#the-store
 
-      - alert: MetaStoreBackupsStopped
-        # A writer with release 0.3.0 or an earlier one reports only the age of the backups.
-        expr: >
-          max by (job, store) (metastore_backup_writer{job="metastore"}) == 0
-          unless on (job) (metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"}
-            unless on (job, instance) metastore_backup_writer{job="metastore"})
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: "no member writes backups to the store {{ $labels.store }}: the leader lacks it"
-          runbook_url: docs/operations/backup.md#the-store
-
       - alert: MetaStoreKeyspaceBackupOld
         # Without increments, a backup is due only once a day.
         expr: >

@@ -48,8 +48,9 @@ use std::ops::ControlFlow;
 use crate::record::{Record, Summary};
 use crate::types::{KeyRange, LeaseId, Revision, Version};
 
+mod bits;
 mod block;
-mod entry;
+mod edit;
 mod garbage;
 mod heads;
 mod inner;
@@ -68,8 +69,8 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-use entry::{Entry, Visibility};
 use garbage::Garbage;
+use leaf::{Entry, Visibility};
 pub use loader::IndexLoader;
 use loader::LoadedGarbage;
 use packed_garbage::PackedGarbage;

@@ -322,6 +322,11 @@ impl Reader {
         self.source.load().index.compacted()
     }
 
+    /// See [`IndexReader::oldest_kept`].
+    pub fn oldest_kept(&self) -> Option<Revision> {
+        self.source.load().index.oldest_kept()
+    }
+
     /// See [`IndexReader::kept_from`].
     pub fn kept_from(&self) -> Option<Revision> {
         self.source.load().index.kept_from()

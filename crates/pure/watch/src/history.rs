@@ -26,6 +26,11 @@ pub trait History {
         self.compacted()
     }
 
+    /// The lowest revision whose keys are kept. Events up to it have no previous value.
+    fn oldest_kept(&self) -> Option<Revision> {
+        self.compacted()
+    }
+
     /// Whether the member has freed its data to install a snapshot. A stream waits for the end of that: a step may fail meanwhile.
     fn is_unloaded(&self) -> bool {
         false
@@ -107,6 +112,10 @@ impl History for Reader {
 
     fn kept_from(&self) -> Option<Revision> {
         Reader::kept_from(self)
+    }
+
+    fn oldest_kept(&self) -> Option<Revision> {
+        Reader::oldest_kept(self)
     }
 
     fn is_unloaded(&self) -> bool {

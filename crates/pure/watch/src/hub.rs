@@ -15,7 +15,7 @@
 //! reads history. Until it asks to rejoin it costs the hub nothing but its entries.
 //!
 //! A large deletion has no events. The streams that it concerns lag in the same way, while the hub
-//! [holds](crate::holds) the history for them.
+//! holds the history for them.
 //!
 //! Each entry records when its range was quiet, so that a compaction spares the watchers that have missed nothing.
 //!
@@ -27,15 +27,17 @@
 //!
 //! What it does not do: it keeps no watchers, filters or bytes, and sends no history.
 
+mod holds;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::batch::EventBatch;
 use crate::history::History;
-use crate::holds::StreamHolds;
 use crate::interest::{Interest, Removed};
 use crate::look_back;
 use crate::quiet::{NeededChanges, QuietSpans, RangeActivity};
+use holds::StreamHolds;
 use state::mutants::{self, Mutant};
 use state::outcome::{Event, UnlistedKeys};
 use state::types::{ClusterTime, KeyRange, Revision};

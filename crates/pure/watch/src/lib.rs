@@ -45,7 +45,6 @@
 mod batch;
 mod encode;
 mod history;
-mod holds;
 mod hub;
 mod interest;
 mod large_response;

@@ -3,7 +3,6 @@
 mod huge_pages;
 mod limit;
 mod lock;
-mod monitor;
 
 use state::memory_room::MemoryRoom;
 
@@ -11,7 +10,6 @@ pub use huge_pages::disable_huge_pages;
 pub(crate) use limit::available;
 pub use limit::may_be_hidden;
 pub use lock::lock;
-pub use monitor::{Monitor, Reading};
 
 /// The bytes of this process that the kernel cannot take back. `None` on systems that do not say.
 pub fn used() -> Option<u64> {

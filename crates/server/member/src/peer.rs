@@ -25,10 +25,11 @@
 //! | `snapshots` | sends and receives snapshots |
 //! | `requests`, `reports`, `hashes`, [`takeover`] | single requests, and what members ask each other with them |
 //! | [`etcd`] | asks the peer port of an etcd |
+//! | `releases` | knows which members may run 0.3.0 |
 //! | `remaining_etcd` | stops the members of etcd after a takeover |
 //! | `round_trips` | measures the distance to a member |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -65,6 +66,7 @@ mod lane_log;
 mod lane_queue;
 pub(crate) mod outgoing;
 mod peer_inbox;
+mod releases;
 pub(crate) mod remaining_etcd;
 pub(crate) mod reports;
 pub(crate) mod requests;
@@ -126,11 +128,9 @@ struct Shared {
     snapshot_room: snapshots::room::Room,
     /// The memory of messages that have arrived in part.
     pending_bytes: admission::Budget,
-    /// The memory for the messages to one member.
     /// Each outgoing queue may be as large as this budget.
     queue_budget: admission::Budget,
-    /// The members whose last connection has said that they pack their history.
-    packing: Mutex<BTreeSet<MemberId>>,
+    releases: Mutex<releases::Releases>,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -188,7 +188,7 @@ impl Peers {
             snapshot_room: snapshots::room::Room::new(config, data_dir),
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
             queue_budget: admission.peers.clone(),
-            packing: Mutex::default(),
+            releases: Mutex::default(),
             snapshot_rate: config.log.snapshot_rate,
             reader: reader.clone(),
             catch_up: Arc::default(),
@@ -242,12 +242,12 @@ impl Peers {
     }
 
     /// Whether a member may run 0.3.0 or an earlier release, which needs more memory for a deletion.
-    /// A member counts as one until it has connected, unless it has never started.
+    /// One that has never started does not count.
     pub(crate) fn has_older_members(&self) -> bool {
         let members = self.0.members.lock();
-        let packing = self.0.packing.lock();
+        let releases = self.0.releases.lock();
         let started = members.iter().filter(|it| !it.name.is_empty()).map(|it| it.member_id());
-        started.filter(|id| *id != self.0.member).any(|id| !packing.contains(&id))
+        started.filter(|id| *id != self.0.member).any(|id| releases.may_be_older(id))
     }
 
     /// The URLs of the members that have called this one.

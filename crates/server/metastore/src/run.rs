@@ -17,7 +17,7 @@ mod takeover;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use admission::memory::Monitor;
+use admission::Monitor;
 use anyhow::{Context as _, Result, anyhow};
 use api::ClusterApi;
 use api::access::jwt::JwtTokens;

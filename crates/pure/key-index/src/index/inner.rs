@@ -16,10 +16,9 @@ use std::ops::ControlFlow;
 use arrayvec::ArrayVec;
 use triomphe::{Arc, ThinArc};
 
-use super::entry::Entry;
+use super::edit::{Addition, TreeBytes};
 use super::heads::{self, common_prefix, head};
-use super::leaf::{Leaf, ScanStop, Separator, Split};
-use super::tree::{Addition, TreeBytes};
+use super::leaf::{Entry, Leaf, ScanStop, Separator, Split};
 use super::versions::DroppedVersions;
 use crate::types::{RangeEnd, Revision};
 

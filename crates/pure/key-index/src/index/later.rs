@@ -10,8 +10,8 @@
 use arrayvec::ArrayVec;
 use triomphe::ThinArc;
 
+use super::bits::{below, has_bit, insert_bit, set_bit};
 use super::block::ROWS_MAX;
-use super::leaf::{below, has_bit, insert_bit, set_bit};
 use super::versions::{Chunk, LATER_BYTES_MAX, Versions};
 
 const END_BYTES: usize = size_of::<u16>();

@@ -7,15 +7,18 @@ use std::ops::ControlFlow;
 
 use triomphe::{Arc, ThinArc};
 
-use super::entry::{Entry, Slot};
+use super::bits::below;
+use super::edit::{Addition, TreeBytes};
 use super::heads::common_prefix;
-use super::tree::{Addition, TreeBytes};
 use super::versions::DroppedVersions;
 use crate::types::{RangeEnd, Revision};
 
+mod entry;
 mod packed;
 mod plain;
 
+use entry::Slot;
+pub(super) use entry::{Entry, Visibility};
 pub(super) use packed::PackedLeaf;
 use plain::PlainLeaf;
 
@@ -222,27 +225,6 @@ impl Leaf {
             Leaf::Packed(leaf) => leaf.live,
         }
     }
-}
-
-/// The bits below `i`, which is at most 63.
-pub(super) fn below(i: usize) -> u64 {
-    (1 << i) - 1
-}
-
-pub(super) fn has_bit(bits: u64, i: usize) -> bool {
-    bits >> i & 1 == 1
-}
-
-pub(super) fn set_bit(bits: &mut u64, i: usize, bit: bool) {
-    *bits = *bits & !(1 << i) | u64::from(bit) << i;
-}
-
-pub(super) fn insert_bit(bits: &mut u64, i: usize, bit: bool) {
-    *bits = *bits & below(i) | u64::from(bit) << i | (*bits & !below(i)) << 1;
-}
-
-fn remove_bit(bits: &mut u64, i: usize) {
-    *bits = *bits & below(i) | *bits >> 1 & !below(i);
 }
 
 #[cfg(test)]

@@ -14,9 +14,10 @@ use triomphe::Arc;
 
 use super::Forgotten;
 use super::block::{BLOCK_BYTES_FULL, Block, ROWS_MAX};
+use super::edit::TreeBytes;
 use super::leaf::{Leaf, PackedLeaf, Split};
 use super::rows::{Row, Rows};
-use super::tree::{Tree, TreeBytes};
+use super::tree::Tree;
 use super::versions::{Versions, VersionsBuilder};
 use crate::record::Summary;
 use crate::types::{Revision, Version};

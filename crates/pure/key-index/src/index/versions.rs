@@ -15,8 +15,8 @@ use parking_lot::RwLock;
 use triomphe::ThinArc;
 
 use super::Forgotten;
+use super::edit::TreeBytes;
 use super::rows::{DETAILS_BYTES_MAX, Details};
-use super::tree::TreeBytes;
 use crate::types::{Revision, Version};
 
 /// The later versions of a key move into a chunk when they exceed this size: about four.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::entry::Visibility;
+use super::leaf::Visibility;
 use super::published::{Registration, Shared};
 use super::published_tree::PublishedTree;
 use crate::record::Record;
@@ -182,6 +182,11 @@ impl IndexReader {
     /// The lowest revision that may be read; `None` before the first compaction.
     pub fn compacted(&self) -> Option<Revision> {
         self.shared.compacted()
+    }
+
+    /// The lowest revision that [`IndexReader::kept_at`] accepts; `None` without a compaction.
+    pub fn oldest_kept(&self) -> Option<Revision> {
+        Some(self.shared.compacted()?.min(self.shared.kept_from().skipping(-1)))
     }
 
     /// No change from this revision on has been swept. It is the compacted revision, unless the

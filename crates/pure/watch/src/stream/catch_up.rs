@@ -114,7 +114,7 @@ impl WatchStream {
         let mut sending = Sending {
             header: self.config.sender.header(window.target),
             history,
-            compacted: history.compacted(),
+            compacted: history.oldest_kept(),
             fragment_bytes: self.config.fragment_bytes,
         };
         while !recipients.is_done() {

@@ -113,7 +113,11 @@ fn switch(value: &str) -> Option<bool> {
 /// The errors do not repeat the value, which may be a secret.
 fn check_value(key: Key, value: &str) -> Result<()> {
     match key {
-        Key::Endpoint | Key::S3Endpoint | Key::StsEndpoint | Key::MetadataEndpoint
+        Key::Endpoint
+        | Key::S3Endpoint
+        | Key::StsEndpoint
+        | Key::MetadataEndpoint
+        | Key::ContainerCredentialsFullUri
             if !is_endpoint(value) =>
         {
             bail!("it is not a URL such as https://s3.example.com")

@@ -10,7 +10,7 @@ use config::BackupSettings;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use state::{Revision, Term};
+use state::{KeyspaceId, Revision, Term};
 use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
 use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
@@ -33,6 +33,8 @@ pub(super) struct FullSchedule {
     retry: Cell<Option<Instant>>,
     /// The last one of this member, if it may be in the store and was not read back.
     unchecked: Cell<Option<BackupName>>,
+    /// [`Archiver::catalog_tenants`] before the last one was written or found.
+    tenants: RefCell<Option<Vec<KeyspaceId>>>,
     /// The last one was written to an empty directory.
     pub(super) was_first: Cell<bool>,
 }
@@ -82,8 +84,10 @@ impl Archiver {
         if !is_due || schedule.retry.get().is_some_and(|retry| Instant::now() < retry) {
             return;
         }
+        let tenants = self.catalog_tenants();
         match self.write_full_if_due().await {
             Ok(written_ms) => {
+                schedule.tenants.replace(Some(tenants));
                 schedule.last_ms.set(Some(written_ms));
                 schedule.end_pause();
                 // Otherwise there may be later increments.
@@ -106,7 +110,19 @@ impl Archiver {
     }
 
     pub(super) fn needs_full_backup(&self) -> bool {
+        let has_other_tenants = |saved: &Vec<KeyspaceId>| *saved != self.catalog_tenants();
         self.history.borrow().needs_full_backup()
+            || self.fulls.tenants.borrow().as_ref().is_some_and(has_other_tenants)
+    }
+
+    /// The tenants that a restore learns of only from a full backup of this keyspace.
+    fn catalog_tenants(&self) -> Vec<KeyspaceId> {
+        if self.label.is_some() || self.settings.increment_interval.is_some() {
+            return Vec::new();
+        }
+
+        let catalog = self.handle.catalog();
+        catalog.tenants().filter(|it| !it.is_restoring).map(|it| it.keyspace_id()).collect()
     }
 
     /// Whether no full backup is due after one of this time. A time far in the future is that of a wrong clock.
@@ -127,12 +143,11 @@ impl Archiver {
         // An idle tenant keeps its old backup, which is checked once in each interval.
         let position = self.position();
         let is_idle = self.label.is_some() && self.fulls.has_saved(position);
-        let revision_min = if is_idle { position.revision } else { Revision(0) };
+        let idle_at = is_idle.then_some(position.revision);
 
         let last_ms = match last_ms.or(is_idle.then(now_ms)) {
             Some(last_ms)
-                if !self.needs_full_backup()
-                    && self.would_restore(&backups, revision_min).await? =>
+                if !self.needs_full_backup() && self.would_restore(&backups, idle_at).await? =>
             {
                 last_ms
             }
@@ -175,10 +190,14 @@ impl Archiver {
     /// Whether the newest key alone restores the newest state, as far as the names and the
     /// beginnings of the backups show. Anything may have happened to the store or the key while this
     /// member was stopped, or while another one wrote the backups.
-    async fn would_restore(&self, backups: &[BackupName], revision_min: Revision) -> Result<bool> {
+    async fn would_restore(
+        &self,
+        backups: &[BackupName],
+        idle_at: Option<Revision>,
+    ) -> Result<bool> {
         let keyspace = self.tenant_name();
         let plan = Plan::new(backups, Moment::Newest).ok();
-        let Some(plan) = plan.filter(|plan| plan.revision >= revision_min) else {
+        let Some(plan) = plan.filter(|plan| Some(plan.revision) >= idle_at) else {
             tracing::warn!(keyspace, "a backup is missing in the store: a full one follows");
             return Ok(false);
         };
@@ -201,7 +220,14 @@ impl Archiver {
             }
             return Ok(false);
         }
-        Ok(true)
+
+        // Nothing else would ever replace the backup of an idle tenant, so it is read whole.
+        if idle_at.is_some() && self.folder.inspect(&plan.history[0], key.as_ref()).await?.is_none()
+        {
+            tracing::warn!(keyspace, "a backup is damaged: a full one follows");
+            return Ok(false);
+        }
+        Ok(self.label.is_none() || self.folder.label().await?.is_some())
     }
 
     async fn write_full(&self, branch: Branch) -> Result<BackupName> {

@@ -7,6 +7,8 @@
 //! ```
 
 use std::error::Error;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,11 +81,16 @@ impl Connector {
 
 /// As in the tools of AWS, the bundle replaces the CAs of the system.
 fn authorities() -> Result<Authorities, String> {
-    match std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
-        Some(path) => tls::read_authorities(path.as_ref())
-            .map_err(|error| format!("AWS_CA_BUNDLE: {}", config::chain(&error))),
-        None => Authorities::of_the_system().ok_or_else(|| NO_AUTHORITY.to_owned()),
-    }
+    read_bundle()?.or_else(Authorities::of_the_system).ok_or_else(|| NO_AUTHORITY.to_owned())
+}
+
+/// `None` without `AWS_CA_BUNDLE`.
+pub(super) fn read_bundle() -> Result<Option<Authorities>, String> {
+    let path = std::env::var_os("AWS_CA_BUNDLE").unwrap_or_default();
+    let path = OsStr::from_bytes(path.as_bytes().trim_ascii());
+
+    let read = (!path.is_empty()).then(|| tls::read_authorities(path.as_ref())).transpose();
+    read.map_err(|error| format!("AWS_CA_BUNDLE: {}", config::chain(&error)))
 }
 
 impl HttpConnector for Connector {

@@ -30,7 +30,7 @@ use storage::encryption::MasterKeys;
 
 use super::address::{self, Address, Bucket};
 use super::download::{Download, Received};
-use super::http::Connector;
+use super::http::{Connector, read_bundle};
 use super::label::{KeyspaceLabel, LABEL_PREFIX};
 use super::listing::{BucketLister, Lister, Listing};
 use super::permissions;
@@ -167,7 +167,12 @@ impl BackupStore {
     pub fn check(address: &str, timeouts: StoreTimeouts) -> Result<()> {
         match Address::parse(address)? {
             Address::Directory(_) => Ok(()),
-            Address::Bucket(bucket) => Access::of_bucket(&bucket, timeouts, |_| {}).map(drop),
+            Address::Bucket(bucket) => {
+                if bucket.url().starts_with("https:") {
+                    read_bundle().map_err(anyhow::Error::msg)?;
+                }
+                Access::of_bucket(&bucket, timeouts, |_| {}).map(drop)
+            }
         }
     }
 

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use admission::Shares;
-use admission::memory::{self, Monitor, Reading};
+use admission::{Monitor, Reading, memory};
 use config::Engine;
 use conventions::size;
 use state::apply_memory::Prices;

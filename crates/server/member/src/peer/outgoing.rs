@@ -272,6 +272,7 @@ impl LaneTask {
         let (mut sender, _connected) = connect(&self.peers, url).await?;
         let handshake = self.peers.own_report().handshake(self.peers.0.member, self.to);
         request.headers_mut().extend(encode_handshake(handshake));
+        self.peers.0.releases.lock().add_to_handshake(self.peers.0.member, request.headers_mut());
         let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
         let answer = sender.send_request(request);
         self.state.lock().connected_since = Some(Instant::now());

@@ -38,7 +38,7 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 use super::Peers;
 use super::headers::{
     ACTIVE_LEVEL, CLUSTER, DATA_BYTES, DATA_VERSIONS, DIRECTORY, EPOCH_TERM, FROM, HIGHEST_LEVEL,
-    KNOWN_INDEX, PACKED_HISTORY, VERSION,
+    KNOWN_INDEX, VERSION,
 };
 use crate::capacity::DataSize;
 
@@ -258,10 +258,7 @@ impl Peers {
 
     /// Takes the handshake with which a member has connected.
     pub(super) fn take_handshake(&self, from: MemberId, headers: &HeaderMap) {
-        match headers.contains_key(PACKED_HISTORY) {
-            true => self.0.packing.lock().insert(from),
-            false => self.0.packing.lock().remove(&from),
-        };
+        self.0.releases.lock().take_handshake(from, headers);
         self.report(ConsensusInput::Connected { from, handshake: read_handshake(headers) });
     }
 
@@ -290,8 +287,7 @@ pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
         .filter(|term| *term != 0)
         .map(|term| (EPOCH_TERM, term.to_string()));
     let directory = handshake.directory.map(|id| (DIRECTORY, format!("{:x}", id.0)));
-    let packed = [(PACKED_HISTORY, "1".to_owned())];
-    headers(level.into_iter().chain(known).chain(epoch).chain(directory).chain(packed))
+    headers(level.into_iter().chain(known).chain(epoch).chain(directory))
 }
 
 pub(super) fn read_handshake(headers: &HeaderMap) -> Handshake {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use admission::memory::Monitor;
+use admission::Monitor;
 use anyhow::{Context as _, Result, anyhow, bail};
 use config::{Listeners, Loaded, Notice};
 use conventions::read_only;

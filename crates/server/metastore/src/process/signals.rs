@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use admission::memory::Monitor;
+use admission::Monitor;
 use anyhow::{Context as _, Result};
 use config::Loaded;
 use conventions::signals::catch;

@@ -66,6 +66,9 @@ rows! {
     a_different_key: Restores(with_different_key);
     an_archived_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(S3::archive));
     a_deleted_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(|s3, key| s3.set_object(key, None)));
+    a_cut_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(S3::cut));
+    a_deleted_label_of_a_tenant: Restores(without_label);
+    a_new_tenant_without_increments: Restores(with_new_tenant);
     a_damaged_backup_of_an_idle_tenant:
         Restores(|| with_idle_tenant(|s3, key| s3.set_object(key, Some("damaged"))));
 }
@@ -114,6 +117,22 @@ fn without_increment() -> Scene {
 
     scene.s3.set_object(&backups[backups.len() - 2], None);
     scene.restarted(&[])
+}
+
+fn without_label() -> Scene {
+    let scene = Scene::saved(OFTEN);
+    let label = scene.objects_of_tenant().pop().expect("its name follows the numbers");
+
+    scene.s3.set_object(&label, None);
+    scene
+}
+
+fn with_new_tenant() -> Scene {
+    let scene = Scene::start(|setup| setup.flags(["--backup-increment-interval=0s"]));
+    scene.await_whole_restore();
+
+    scene.ctl(&format!("keyspace create {TENANT}"), b"");
+    scene
 }
 
 /// The restore has only the new key.

@@ -140,6 +140,15 @@ impl S3 {
         };
     }
 
+    /// Removes the last byte of an object.
+    pub(crate) fn cut(&self, key: &str) {
+        if let Some(object) =
+            self.content.lock().expect("nobody panics with it").objects.get_mut(key)
+        {
+            object.truncate(object.len() - 1);
+        }
+    }
+
     pub(crate) fn archive(&self, key: &str) {
         self.content.lock().expect("nobody panics with it").archived.insert(key.to_owned());
     }

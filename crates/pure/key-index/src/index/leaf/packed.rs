@@ -10,12 +10,13 @@
 
 use triomphe::Arc;
 
-use super::{Leaf, Split, below, has_bit, insert_bit, set_bit};
+use super::{Leaf, Split};
 use crate::index::Forgotten;
+use crate::index::bits::{below, has_bit, insert_bit, set_bit};
 use crate::index::block::{BLOCK_BYTES_FULL, Block, ROWS_MAX};
+use crate::index::edit::TreeBytes;
 use crate::index::later::LaterVersions;
 use crate::index::rows::{Details, Row};
-use crate::index::tree::TreeBytes;
 use crate::index::versions::{DroppedVersions, Versions, VersionsBuilder};
 use crate::types::Revision;
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 use arrayvec::ArrayVec;
 use triomphe::Arc;
 
-use super::{Leaf, Split, below, has_bit, insert_bit, remove_bit, set_bit};
-use crate::index::entry::{Entry, Slot};
+use super::{Entry, Leaf, Slot, Split};
+use crate::index::bits::{below, has_bit, insert_bit, remove_bit, set_bit};
 use crate::index::heads::{self, common_prefix, head};
 use crate::record::Record;
 

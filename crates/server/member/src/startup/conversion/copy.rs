@@ -125,9 +125,12 @@ fn log_bytes_after(config: &Config, data_dir: &DataDir, index: LogIndex) -> Resu
     let Some(log) = log::check(config, data_dir)? else { return Ok(0) };
     let failed = |error| load::replay_error(error, config, data_dir);
 
-    // Either engine installs the snapshot that the log names, or waits for it.
     let mark = log.snapshot().map_err(|error| failed(error.into()))?;
     let covered = mark.map_or(0, |mark| mark.index).max(index.0);
+    // A member that has given up its state on purpose gets a snapshot with either engine.
+    if covered > index.0 && !data_dir.marks().has_given_up_state() {
+        return Err(failed(OpenError::SnapshotLost(LogIndex(covered))));
+    }
     if let Some(first) = log.first_entry().filter(|first| first.0 > covered + 1) {
         return Err(failed(OpenError::LogAhead { first, applied: index }));
     }

@@ -171,3 +171,26 @@ fn received_files_of_rocksdb_are_installed_before_the_memory_engine_takes_over()
     assert_eq!(ok(&member, "default", "get a"), "a\n1\n");
     assert_engine(&member, "memory");
 }
+
+#[test]
+fn a_start_without_the_snapshot_that_the_log_names_keeps_the_engine() {
+    let mut member = Member::start(&FLAGS);
+    ok(&member, "default", "put a 1");
+    ok(&member, "default", "snapshot save saved.db");
+    member.stop();
+
+    let data = member.data_dir();
+    fs::remove_dir_all(&data).expect("remove it");
+    let restore = "snapshot restore saved.db --engine=memory --data-dir data";
+    assert_eq!(offline(&member, restore).0, Some(0));
+
+    let file = data.join(SNAPSHOTS).join("0000000000000001-0000000000000001.snap");
+    let late = member.folder().join("late");
+    fs::rename(&file, &late).expect("move it away");
+    member.add_flag("--engine=rocksdb").try_serve().expect_err("it lacks its data");
+
+    fs::rename(late, file).expect("move it back");
+    member.set_flags(&FLAGS).serve();
+    assert_eq!(ok(&member, "default", "get a"), "a\n1\n");
+    assert_engine(&member, "memory");
+}

@@ -36,7 +36,7 @@ impl Scene {
     pub(super) fn saved(flags: &[&str]) -> Scene {
         let scene = Scene::start(|setup| setup.flags(flags));
         scene.ctl(&format!("keyspace create {TENANT}"), b"");
-        scene.ctl(&format!("--keyspace {TENANT} put key value"), b"");
+        scene.ctl(&format!("--keyspace {TENANT} put key"), &random_text());
         scene.written()
     }
 
@@ -215,6 +215,12 @@ impl Scene {
         let tested = run(Command::new("promtool").args(["test", "rules"]).arg(file), b"");
         tested.expect("it has run before").code == Some(0)
     }
+}
+
+/// It is longer than the beginning of a backup, even if it is compressed.
+fn random_text() -> Vec<u8> {
+    let mut rng = fastrand::Rng::with_seed(0);
+    (0..800_000).map(|_| rng.alphanumeric() as u8).collect()
 }
 
 fn setup(s3: &S3) -> Setup {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use state::types::{ClusterTime, Revision};
 
-use crate::hub::StreamId;
+use super::StreamId;
 
 /// How long a compaction waits for a stream.
 const COMPACTION_WAIT_MS_MAX: u64 = 5000;

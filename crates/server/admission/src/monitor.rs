@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use config::Limits;
 use tokio::sync::watch;
 
-use crate::Shares;
+use crate::{Shares, memory};
 
 /// The time between two samples is that in which the free memory would be used at this rate: four
 /// times that of requests. A sample takes some 20 µs.
@@ -98,10 +98,10 @@ impl Sampler {
         }
         let Some(release) = self.release else { return self.reading };
 
-        let mut used_bytes = super::used();
+        let mut used_bytes = memory::used();
         if used_bytes.is_some_and(|used| self.is_release_due(used)) {
             release();
-            used_bytes = super::used();
+            used_bytes = memory::used();
             self.released = Instant::now();
             self.used_after_release = used_bytes.unwrap_or(0);
         }

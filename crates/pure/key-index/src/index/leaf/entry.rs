@@ -8,38 +8,39 @@ use std::ops::{ControlFlow, RangeInclusive};
 use bytes::Bytes;
 use triomphe::Arc;
 
-use super::leaf::PackedLeaf;
-use super::rows::Details;
+use super::PackedLeaf;
+use crate::index::rows::Details;
 use crate::record::{Link, LinkedKey, Record};
 use crate::types::{Revision, Version};
 
 #[derive(Clone, Copy)]
-pub(super) enum Entry<'a> {
+pub(in crate::index) enum Entry<'a> {
     Slot { slot: &'a Slot, live: bool },
     Packed { leaf: &'a PackedLeaf, at: usize },
 }
 
 /// Which version of each key a reader sees.
 #[derive(Clone, Copy)]
-pub(super) struct Visibility {
-    pub(super) last: Version,
+pub(in crate::index) struct Visibility {
+    pub(in crate::index) last: Version,
     /// The live bits of the tree are those at this version: keys that are not live need not be read.
-    pub(super) live_only: bool,
+    pub(in crate::index) live_only: bool,
 }
 
 impl Visibility {
-    pub(super) const NEWEST: Visibility = Visibility { last: Version::MAX, live_only: true };
+    pub(in crate::index) const NEWEST: Visibility =
+        Visibility { last: Version::MAX, live_only: true };
 }
 
 impl Entry<'_> {
-    pub(super) fn is_live(self) -> bool {
+    pub(in crate::index) fn is_live(self) -> bool {
         match self {
             Entry::Slot { live, .. } => live,
             Entry::Packed { leaf, at } => leaf.is_live(at),
         }
     }
 
-    pub(super) fn key(self) -> Bytes {
+    pub(in crate::index) fn key(self) -> Bytes {
         match self {
             Entry::Slot { slot, .. } => Bytes::copy_from_slice(&slot.key()),
             Entry::Packed { leaf, at } => leaf.block.key(at).into(),
@@ -48,7 +49,7 @@ impl Entry<'_> {
 
     /// The visible put; `None` if the key does not exist.
     #[inline]
-    pub(super) fn visible(self, visibility: Visibility) -> Option<Record> {
+    pub(in crate::index) fn visible(self, visibility: Visibility) -> Option<Record> {
         match self {
             _ if visibility.live_only && !self.is_live() => None,
             Entry::Slot { slot, .. } => {
@@ -62,7 +63,7 @@ impl Entry<'_> {
     }
 
     /// Whether a put is visible. It decodes no packed key.
-    pub(super) fn exists(self, visibility: Visibility) -> bool {
+    pub(in crate::index) fn exists(self, visibility: Visibility) -> bool {
         match self {
             _ if visibility.live_only => self.is_live(),
             Entry::Slot { .. } => self.visible(visibility).is_some(),
@@ -73,7 +74,7 @@ impl Entry<'_> {
     }
 
     /// The newest version, even if it is a deletion.
-    pub(super) fn newest(self) -> Record {
+    pub(in crate::index) fn newest(self) -> Record {
         match self {
             Entry::Slot { slot, .. } => slot.newest().get().expect("a slot has a version"),
             Entry::Packed { leaf, at } => {
@@ -83,7 +84,7 @@ impl Entry<'_> {
     }
 
     /// Visits the versions in `revisions`, newest first. Each one links to the version before it.
-    pub(super) fn scan_changes(
+    pub(in crate::index) fn scan_changes(
         self,
         revisions: &RangeInclusive<Revision>,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
@@ -117,11 +118,11 @@ impl Entry<'_> {
     }
 
     /// Whether the key is in a slot whose newest version is `record`.
-    pub(super) fn ends_with(self, record: &Record) -> bool {
+    pub(in crate::index) fn ends_with(self, record: &Record) -> bool {
         matches!(self, Entry::Slot { slot, .. } if slot.newest().holds(record))
     }
 
-    pub(super) fn may_have_lease(self) -> bool {
+    pub(in crate::index) fn may_have_lease(self) -> bool {
         match self {
             Entry::Slot { live, .. } => live,
             Entry::Packed { leaf, at } => leaf.versions(at).newest().has_lease(),
@@ -131,29 +132,29 @@ impl Entry<'_> {
 
 /// The newest version of a key, which leads to the others. Every version contains the key, so the slot has no copy of it.
 #[derive(Clone, Debug)]
-pub(super) struct Slot(Arc<Link>);
+pub(in crate::index) struct Slot(Arc<Link>);
 
 impl Slot {
-    pub(super) fn new(newest: Record) -> Slot {
+    pub(in crate::index) fn new(newest: Record) -> Slot {
         Slot(Arc::new(Link::new(newest)))
     }
 
-    pub(super) fn key(&self) -> LinkedKey {
+    pub(in crate::index) fn key(&self) -> LinkedKey {
         self.0.key()
     }
 
-    pub(super) fn newest(&self) -> &Link {
+    pub(in crate::index) fn newest(&self) -> &Link {
         &self.0
     }
 
     /// Whether only one leaf has it.
-    pub(super) fn is_unique(&self) -> bool {
+    pub(in crate::index) fn is_unique(&self) -> bool {
         self.0.is_unique()
     }
 
     /// Safe prefetch: independent reads, whose misses overlap. The same for the versions, by holding their links, gains a tenth
     /// when they are not in the cache and loses a third when they are.
-    pub(super) fn read_ahead(slots: &[Slot]) {
+    pub(in crate::index) fn read_ahead(slots: &[Slot]) {
         std::hint::black_box(slots.iter().map(|slot| Arc::count(&slot.0)).sum::<usize>());
     }
 }
