@@ -27,7 +27,8 @@ use log::Log;
 use member::Member;
 use rows::Row;
 
-/// Keys in the smaller run. Its entries fill every buffer of the applier, unless they change no key.
+/// Keys in the smaller run. Its entries fill every buffer of the applier, unless they change no
+/// key.
 const KEYS: u64 = 40_000;
 const KEYS_IF_UNCHANGED: u64 = 2000;
 const LARGER_FACTOR: u64 = 4;

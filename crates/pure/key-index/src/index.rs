@@ -17,7 +17,8 @@
 //! and the counts above it.
 //!
 //! If only the engine has the values, the index is *packed* ([`KeyIndex::load_packed`]): it has
-//! neither slots nor records, but a few bytes for each version in its leaf. Every change edits a leaf.
+//! neither slots nor records, but a few bytes for each version in its leaf. Every change edits a
+//! leaf.
 //!
 //! ```
 //! use key_index::index::KeyIndex;
@@ -238,8 +239,8 @@ impl KeyIndex {
         self.add(&tombstone).map(|put| put.version)
     }
 
-    /// Visits the live keys of `range` right after the change `last` in ascending order, unpublished
-    /// ones included ([`Version::MAX`]: all).
+    /// Visits the live keys of `range` right after the change `last` in ascending order,
+    /// unpublished ones included ([`Version::MAX`]: all).
     pub fn scan_at(
         &self,
         range: &KeyRange,

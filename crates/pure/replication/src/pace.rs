@@ -1,8 +1,8 @@
 //! When the applier publishes, and when it must sweep before it applies more.
 //!
-//! A member that catches up gets the work of hours in seconds, and the sweep that runs between turns
-//! would never get its turn. So each change pays for the removal of two versions: a put and its
-//! deletion leave two.
+//! A member that catches up gets the work of hours in seconds, and the sweep that runs between
+//! turns would never get its turn. So each change pays for the removal of two versions: a put and
+//! its deletion leave two.
 //!
 //! It counts changes and measures nothing, so the simulator runs it as a member does.
 

@@ -1,8 +1,8 @@
 //! Estimates the memory that a small command makes the applier take.
 //!
 //! A few bytes can delete a million keys, or copy many large values. The applier must not refuse
-//! that, so the member that receives the request asks first. Nobody can refuse the end of a lease, so
-//! the price of each leased key is set aside for as long as the key exists.
+//! that, so the member that receives the request asks first. Nobody can refuse the end of a lease,
+//! so the price of each leased key is set aside for as long as the key exists.
 
 use std::ops::{Add, ControlFlow};
 

@@ -110,7 +110,8 @@ pub enum StreamInput {
         revisions: Vec<Revision>,
     },
     /// The queue was full, or a deletion has no events: changes after `through` are missing, and
-    /// none will follow until the stream has rejoined. Comes after all messages that were queued before.
+    /// none will follow until the stream has rejoined. Comes after all messages that were queued
+    /// before.
     Lagged {
         /// The last revision that deliveries cover.
         through: Revision,
@@ -221,7 +222,8 @@ impl WatchHub {
                 return;
             }
 
-            // All revisions of the turn, before its events: changes are recorded in ascending order.
+            // All revisions of the turn, before its events: changes are recorded in ascending
+            // order.
             activity.record(first..revision.next(), false, *compacted);
             for &slot in slots {
                 let subscription = &mut streams[slot as usize];

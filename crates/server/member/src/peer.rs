@@ -241,8 +241,8 @@ impl Peers {
         links.entry(from).or_insert_with(|| Link::start(self, from, urls)).set_listed(urls);
     }
 
-    /// Whether a member may run 0.3.0 or an earlier release, which needs more memory for a deletion.
-    /// One that has never started does not count.
+    /// Whether a member may run 0.3.0 or an earlier release, which needs more memory for a
+    /// deletion. One that has never started does not count.
     pub(crate) fn has_older_members(&self) -> bool {
         let members = self.0.members.lock();
         let releases = self.0.releases.lock();

@@ -11,8 +11,8 @@
 //! RocksDB's write-ahead log is off, because the raft log takes its place. The changes of a commit
 //! are in memory until a flush writes them to files, for all column families atomically. So after a
 //! crash the engine is behind the log, never ahead of it, and the member applies the log from the
-//! entry after the row `applied`. Opening undoes the [steps](state::engine::steps) of that entry. The
-//! log can be cut only after a flush; see [`Flusher`].
+//! entry after the row `applied`. Opening undoes the [steps](state::engine::steps) of that entry.
+//! The log can be cut only after a flush; see [`Flusher`].
 //!
 //! ```
 //! use state::engine::{EngineBatch, Engine, Write};

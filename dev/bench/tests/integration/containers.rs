@@ -1,4 +1,5 @@
-//! Runs a few cells of `bench containers` and a few seeds of `bench memory-search` on the server of this build.
+//! Runs a few cells of `bench containers` and a few seeds of `bench memory-search` on the server of
+//! this build.
 
 use std::io::Write as _;
 use std::process::Command;

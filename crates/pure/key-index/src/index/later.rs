@@ -1,4 +1,5 @@
-//! The second block of a packed leaf: the [versions](super::versions) that follow those in its rows.
+//! The second block of a packed leaf: the [versions](super::versions) that follow those in its
+//! rows.
 //!
 //! ```text
 //! keys    0 1 0 0 1                  bit `i` is set if key `i` has later versions

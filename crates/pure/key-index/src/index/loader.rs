@@ -8,7 +8,8 @@
 //! and the tree together take little more memory than the tree.
 //!
 //! That holds only while most changes have different keys: a row of a run has its key, and a later
-//! version in the tree has none. So the loader [ends](IndexLoader::is_full) where many are superseded.
+//! version in the tree has none. So the loader [ends](IndexLoader::is_full) where many are
+//! superseded.
 
 use triomphe::Arc;
 

@@ -43,14 +43,16 @@ pub(super) const RING_REVISIONS: u16 = 1000;
 /// The same for one of many indexes. Each tree keeps the nodes that were replaced since, also while its index is idle.
 pub(super) const RING_REVISIONS_SMALL: u16 = 30;
 /// A tree leaves the ring early when it keeps so many bytes that newer ones have replaced. Each
-/// write may replace some KiB, so a thousand large transactions would keep more than millions of keys.
+/// write may replace some KiB, so a thousand large transactions would keep more than millions of
+/// keys.
 const RING_BYTES_MAX: u64 = 8 << 20;
-/// The size of the liveness changes that a published tree remembers: some 16,000. With more, counting
-/// the keys of a revision that it covers would be slower than visiting them.
+/// The size of the liveness changes that a published tree remembers: some 16,000. With more,
+/// counting the keys of a revision that it covers would be slower than visiting them.
 pub(super) const LIVENESS_BYTES_MAX: usize = 2 << 20;
 /// The budget of each publish for [freeing old trees](super::retired): less than 100 us.
 const FREED_PER_PUBLISH: usize = 32;
-/// The further budget for each edit. It replaces a leaf, and may add a slot whose removal replaces another one.
+/// The further budget for each edit. It replaces a leaf, and may add a slot whose removal replaces
+/// another one.
 const FREED_PER_EDIT: usize = 3;
 
 /// Few readers need the ring. So its cells have locks, whose writer does not visit every thread.

@@ -5,8 +5,9 @@
 //!                                                          └─▶ another thread frees the rest
 //! ```
 //!
-//! One tree can be the last to have most of the index, for example the slots of all keys that a sweep has removed since. To drop it
-//! at once would stop the writer or a reader for seconds. So each tree, leaf and slot that the writer frees costs one unit of a budget.
+//! One tree can be the last to have most of the index, for example the slots of all keys that a
+//! sweep has removed since. To drop it at once would stop the writer or a reader for seconds. So
+//! each tree, leaf and slot that the writer frees costs one unit of a budget.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -298,8 +298,8 @@ fn a_loader_is_full_only_if_many_changes_are_superseded() {
     }
 }
 
-/// A pair whose plain index has been swept without a write meanwhile. Returns the records whose slots only older trees have, and
-/// a view of such a tree.
+/// A pair whose plain index has been swept without a write meanwhile. Returns the records whose
+/// slots only older trees have, and a view of such a tree.
 fn swept_while_idle(rng: &mut Rng) -> (Pair, Vec<Record>, [IndexView; 2]) {
     let mut pair = Pair::new();
     for i in 0..2 * KEYS {

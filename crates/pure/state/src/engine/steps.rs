@@ -5,8 +5,8 @@
 //!        └────────── a crash here: opening removes what lies above the mark
 //! ```
 //!
-//! An engine with files writes them when it likes, so it may have any number of steps after a crash.
-//! The replay applies the whole entry again, and must not find its versions.
+//! An engine with files writes them when it likes, so it may have any number of steps after a
+//! crash. The replay applies the whole entry again, and must not find its versions.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -38,7 +38,8 @@ impl StepMark {
         self.0.iter().map(|(id, history)| (*id, *history))
     }
 
-    /// Adds the keyspaces of a step that is about to be written. Returns whether one of them is new.
+    /// Adds the keyspaces of a step that is about to be written. Returns whether one of them is
+    /// new.
     pub fn add(&mut self, step: &EngineBatch, of: impl Fn(KeyspaceId) -> CompleteHistory) -> bool {
         let count = self.0.len();
         for write in &step.writes {
@@ -60,7 +61,8 @@ impl StepMark {
         engine.commit(EngineBatch::default())
     }
 
-    /// For each keyspace: id, main, sub, versions and bytes, with 4, 8, 4, 8 and 8 bytes, big-endian.
+    /// For each keyspace: id, main, sub, versions and bytes, with 4, 8, 4, 8 and 8 bytes,
+    /// big-endian.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for (id, CompleteHistory { newest, size }) in self.keyspaces() {

@@ -22,7 +22,8 @@ const CHUNK_REVISIONS: usize = 1024;
 pub(crate) struct Usage {
     added_bytes: u64,
     freed_bytes: u64,
-    /// For each revision that has superseded anything and is not compacted, in order. No chunk is empty.
+    /// For each revision that has superseded anything and is not compacted, in order. No chunk is
+    /// empty.
     garbage: VecDeque<Vec<Garbage>>,
 }
 

@@ -1,8 +1,8 @@
 //! An engine for tests and the simulator that loses in a crash what it has not flushed.
 //!
 //! It behaves like an engine with a disk and without a log of its own: a commit is visible at once, and
-//! survives a crash only after a later flush. Batches are never torn, and the steps of an incomplete
-//! entry are undone.
+//! survives a crash only after a later flush. Batches are never torn, and the steps of an
+//! incomplete entry are undone.
 //!
 //! ```text
 //! commit 1   commit 2   flush   commit 3   commit 4   crash ──▶ holds 1 and 2, durable_index of 2

@@ -188,8 +188,8 @@ impl Archiver {
     }
 
     /// Whether the newest key alone restores the newest state, as far as the names and the
-    /// beginnings of the backups show. Anything may have happened to the store or the key while this
-    /// member was stopped, or while another one wrote the backups.
+    /// beginnings of the backups show. Anything may have happened to the store or the key while
+    /// this member was stopped, or while another one wrote the backups.
     async fn would_restore(
         &self,
         backups: &[BackupName],

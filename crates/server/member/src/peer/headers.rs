@@ -17,7 +17,8 @@ pub(crate) const ENTRY: &str = "x-metastore-entry";
 pub(super) const VERSION: &str = "x-metastore-version";
 pub(super) const ACTIVE_LEVEL: &str = "x-metastore-active-level";
 pub(super) const HIGHEST_LEVEL: &str = "x-metastore-highest-level";
-/// In a handshake: the sender deletes keys with bounded buffers. Releases up to 0.3.0 do not send it.
+/// In a handshake: the sender deletes keys with bounded buffers. Releases up to 0.3.0 do not send
+/// it.
 pub(super) const PACKED_HISTORY: &str = "x-metastore-packed-history";
 pub(super) const KNOWN_INDEX: &str = "x-metastore-known-index";
 /// The size of the data of the sender, by which a new member chooses its engine.

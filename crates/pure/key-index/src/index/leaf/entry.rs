@@ -23,7 +23,8 @@ pub(in crate::index) enum Entry<'a> {
 #[derive(Clone, Copy)]
 pub(in crate::index) struct Visibility {
     pub(in crate::index) last: Version,
-    /// The live bits of the tree are those at this version: keys that are not live need not be read.
+    /// The live bits of the tree are those at this version: keys that are not live need not be
+    /// read.
     pub(in crate::index) live_only: bool,
 }
 
@@ -130,7 +131,8 @@ impl Entry<'_> {
     }
 }
 
-/// The newest version of a key, which leads to the others. Every version contains the key, so the slot has no copy of it.
+/// The newest version of a key, which leads to the others. Every version contains the key, so the
+/// slot has no copy of it.
 #[derive(Clone, Debug)]
 pub(in crate::index) struct Slot(Arc<Link>);
 
@@ -152,8 +154,9 @@ impl Slot {
         self.0.is_unique()
     }
 
-    /// Safe prefetch: independent reads, whose misses overlap. The same for the versions, by holding their links, gains a tenth
-    /// when they are not in the cache and loses a third when they are.
+    /// Safe prefetch: independent reads, whose misses overlap. The same for the versions, by
+    /// holding their links, gains a tenth when they are not in the cache and loses a third when
+    /// they are.
     pub(in crate::index) fn read_ahead(slots: &[Slot]) {
         std::hint::black_box(slots.iter().map(|slot| Arc::count(&slot.0)).sum::<usize>());
     }

@@ -1,4 +1,5 @@
-//! Writes a version as its distance from another one. It has a sub only if that is not the usual one.
+//! Writes a version as its distance from another one. It has a sub only if that is not the usual
+//! one.
 
 use crate::mvcc::record::wire::{read_varint, write_varint};
 use crate::types::{Revision, Version};

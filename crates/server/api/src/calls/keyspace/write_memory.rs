@@ -50,7 +50,8 @@ impl KeyspaceApi {
         matches!(self.shared.admission.memory_room(), MemoryRoom::Full | MemoryRoom::Stuck)
     }
 
-    /// Deletions of single keys add up too, but the reserve has room for them until the next sample.
+    /// Deletions of single keys add up too, but the reserve has room for them until the next
+    /// sample.
     pub(crate) fn needs_apply_memory(&self, operation: &Operation) -> bool {
         apply_memory::may_be_large(operation)
             || self.shared.admission.memory_room() != MemoryRoom::Enough
