@@ -38,6 +38,8 @@ const PUTS_PER_FILL_MAX: u64 = 20_000_000;
 const CHURN_ROUNDS: usize = 2;
 /// A full member deletes at least some thousand keys after each compaction.
 const COMPACTIONS_MAX: usize = 1000;
+/// A client compacts before it tries smaller parts. So many keys fit after any compaction.
+const PART_KEYS_MIN: u64 = 100;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 const SLOW_READERS: usize = 6;
@@ -115,7 +117,7 @@ impl<'a> Store<'a> {
             false => None,
         };
 
-        while self.numbers.start < end && part > 0 {
+        while self.numbers.start < end && part >= PART_KEYS_MIN {
             let until = end.min(self.numbers.start.saturating_add(part));
             let range_end = self.key(until);
             let request = DeleteRangeRequest { key: PREFIX.into(), range_end, prev_kv };
