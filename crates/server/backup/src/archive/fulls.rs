@@ -1,6 +1,7 @@
 //! Writes the full backups, and deletes those that are no longer kept.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use config::BackupSettings;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use state::{KeyspaceId, Revision, Term};
+use state::{Revision, Term};
 use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
 use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
@@ -33,8 +34,6 @@ pub(super) struct FullSchedule {
     retry: Cell<Option<Instant>>,
     /// The last one of this member, if it may be in the store and was not read back.
     unchecked: Cell<Option<BackupName>>,
-    /// [`Archiver::catalog_tenants`] before the last one was written or found.
-    tenants: RefCell<Option<Vec<KeyspaceId>>>,
     /// The last one was written to an empty directory.
     pub(super) was_first: Cell<bool>,
 }
@@ -84,10 +83,8 @@ impl Archiver {
         if !is_due || schedule.retry.get().is_some_and(|retry| Instant::now() < retry) {
             return;
         }
-        let tenants = self.catalog_tenants();
         match self.write_full_if_due().await {
             Ok(written_ms) => {
-                schedule.tenants.replace(Some(tenants));
                 schedule.last_ms.set(Some(written_ms));
                 schedule.end_pause();
                 // Otherwise there may be later increments.
@@ -110,19 +107,7 @@ impl Archiver {
     }
 
     pub(super) fn needs_full_backup(&self) -> bool {
-        let has_other_tenants = |saved: &Vec<KeyspaceId>| *saved != self.catalog_tenants();
         self.history.borrow().needs_full_backup()
-            || self.fulls.tenants.borrow().as_ref().is_some_and(has_other_tenants)
-    }
-
-    /// The tenants that a restore learns of only from a full backup of this keyspace.
-    fn catalog_tenants(&self) -> Vec<KeyspaceId> {
-        if self.label.is_some() || self.settings.increment_interval.is_some() {
-            return Vec::new();
-        }
-
-        let catalog = self.handle.catalog();
-        catalog.tenants().filter(|it| !it.is_restoring).map(|it| it.keyspace_id()).collect()
     }
 
     /// Whether no full backup is due after one of this time. A time far in the future is that of a wrong clock.
@@ -221,12 +206,15 @@ impl Archiver {
             return Ok(false);
         }
 
-        // Nothing else would ever replace the backup of an idle tenant, so it is read whole.
-        if idle_at.is_some() && self.folder.inspect(&plan.history[0], key.as_ref()).await?.is_none()
-        {
-            tracing::warn!(keyspace, "a backup is damaged: a full one follows");
-            return Ok(false);
+        // Nothing else would ever replace the backups of an idle tenant, so they are read whole.
+        let needed: BTreeSet<_> = plan.history.iter().chain([&plan.tables]).collect();
+        for name in needed.into_iter().filter(|_| idle_at.is_some()) {
+            if self.folder.inspect(name, key.as_ref()).await?.is_none() {
+                tracing::warn!(keyspace, backup = %name, "a backup is damaged: a full one follows");
+                return Ok(false);
+            }
         }
+
         Ok(self.label.is_none() || self.folder.label().await?.is_some())
     }
 

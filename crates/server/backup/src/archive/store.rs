@@ -168,7 +168,7 @@ impl BackupStore {
         match Address::parse(address)? {
             Address::Directory(_) => Ok(()),
             Address::Bucket(bucket) => {
-                if bucket.url().starts_with("https:") {
+                if bucket.url().to_ascii_lowercase().starts_with("https:") {
                     read_bundle().map_err(anyhow::Error::msg)?;
                 }
                 Access::of_bucket(&bucket, timeouts, |_| {}).map(drop)

@@ -128,7 +128,7 @@ fn without_label() -> Scene {
 }
 
 fn with_new_tenant() -> Scene {
-    let scene = Scene::start(|setup| setup.flags(["--backup-increment-interval=0s"]));
+    let scene = Scene::start(|setup| setup.flags(OFTEN).flags(["--backup-increment-interval=0s"]));
     scene.await_whole_restore();
 
     scene.ctl(&format!("keyspace create {TENANT}"), b"");
