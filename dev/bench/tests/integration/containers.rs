@@ -21,7 +21,7 @@ fn the_default_engine_serves_in_a_small_container() {
 #[test]
 fn single_members_outlast_some_seeds_of_the_search() {
     // Other seeds still find kills, which `docs/design/memory.md` lists.
-    for seed in ["102", "104", "105"] {
+    for seed in ["0", "102", "104"] {
         let Some(steps) = run_in_cgroups(&["memory-search", "--first-seed", seed]) else { return };
         assert!(steps.contains(" passes"), "{steps}");
     }
