@@ -22,7 +22,7 @@ use std::sync::mpsc::channel;
 use bytes::Bytes;
 use replication::messages::{LogWrite, SegmentId};
 use replication::wal::replay::Place;
-use replication::wal::{CheckedLog, ReplayError, SegmentSource};
+use replication::wal::{CheckedLog, ReplayError, SegmentPart, SegmentSource};
 use state::{ClusterId, LogIndex, MemberId};
 
 use crate::files::FileError;
@@ -152,5 +152,9 @@ impl SegmentSource for Segments {
         let is_first = self.seen.borrow_mut().insert(segment);
         let read = if is_first { LogDir::read } else { LogDir::read_again };
         read(&self.folder, segment).map(Bytes::from).map_err(std::io::Error::other)
+    }
+
+    fn read_part(&self, part: SegmentPart) -> Result<Bytes, std::io::Error> {
+        self.folder.read_part(part).map(Bytes::from).map_err(std::io::Error::other)
     }
 }

@@ -13,6 +13,7 @@
 //! It changes nothing on disk: the next segment records where the tail was cut.
 
 mod chain;
+mod records;
 mod scan;
 mod second_pass;
 mod tail;
@@ -23,12 +24,14 @@ use bytes::Bytes;
 use state::{ClusterId, LogIndex, MemberId};
 
 use crate::messages::SegmentId;
+use crate::wal::read::SegmentPart;
 use crate::wal::record::{self, Entry, Frame, HardState, RecordError, SnapshotMark};
 use crate::wal::segment;
 use crate::wal::terms::Terms;
 use crate::wal::writer::LiveSegment;
 
 use chain::Chain;
+use records::Located;
 use scan::{find_strays, look_behind_bad_starts, read_all};
 pub use second_pass::{IndexedEntry, Replay};
 pub use tail::Extent;
@@ -46,6 +49,14 @@ pub trait SegmentSource {
     /// # Errors
     /// They cannot be read.
     fn read(&self, segment: SegmentId) -> Result<Bytes, std::io::Error>;
+
+    /// A part of a segment that was read before. It begins with a record.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    fn read_part(&self, part: SegmentPart) -> Result<Bytes, std::io::Error> {
+        Ok(part.of(&self.read(part.segment)?).into())
+    }
 }
 
 impl<S: SegmentSource + ?Sized> SegmentSource for &S {
@@ -55,6 +66,10 @@ impl<S: SegmentSource + ?Sized> SegmentSource for &S {
 
     fn read(&self, segment: SegmentId) -> Result<Bytes, std::io::Error> {
         (**self).read(segment)
+    }
+
+    fn read_part(&self, part: SegmentPart) -> Result<Bytes, std::io::Error> {
+        (**self).read_part(part)
     }
 }
 
@@ -237,9 +252,11 @@ impl<S: SegmentSource> CheckedLog<S> {
 
     /// The end of the last whole record of each segment that has records.
     pub fn ends(&self) -> Vec<Place> {
-        let ends = self.chain.scans.iter().filter_map(|scan| {
-            Some(scan.at(scan.witnesses().map(|record| record.offset + record.bytes).max()?))
-        });
+        let ends = self
+            .chain
+            .scans
+            .iter()
+            .filter_map(|scan| Some(scan.at(scan.witnesses().map(Located::end).max()?)));
         ends.collect()
     }
 
@@ -286,6 +303,6 @@ pub fn whole_records(bytes: &[u8], seed: u32) -> BTreeMap<usize, Frame> {
     let mut offsets = segment::HEADER_BYTES..bytes.len();
     let first = offsets.find_map(|at| Some((at, record::decode(&bytes[at..], seed)?.number)));
     let found = first.map(|(at, number)| find_strays(bytes, at, seed, number.saturating_sub(1)));
-    let frames = found.into_iter().flatten();
+    let frames = found.into_iter().flatten().map(|stray| stray.record);
     frames.filter_map(|it| Some((it.offset, record::peek(&bytes[it.offset..])?))).collect()
 }

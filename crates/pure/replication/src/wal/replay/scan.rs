@@ -7,6 +7,7 @@ use crate::messages::SegmentId;
 use crate::wal::record;
 use crate::wal::segment::{self, HEADER_BYTES, HeaderError, Segment};
 
+use super::records::{Located, Records};
 use super::{Place, ReplayError, SegmentSource};
 
 /// The records of a segment.
@@ -17,10 +18,9 @@ pub(super) struct Scan {
     pub(super) head: Option<Segment>,
     /// The salt, also from the header of a segment that the file was before.
     pub(super) salt: Option<u32>,
-    /// The records that follow one another from the header on.
-    pub(super) records: Vec<Located>,
+    pub(super) records: Records,
     /// Whole records after a bad one. They are not data, but they show what was durable.
-    pub(super) stray: Vec<Located>,
+    pub(super) stray: Vec<Stray>,
     /// Where `records` end.
     pub(super) end: usize,
     /// Whether the next record was begun at `end`.
@@ -30,13 +30,9 @@ pub(super) struct Scan {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Located {
-    pub(super) number: u64,
+pub(super) struct Stray {
+    pub(super) record: Located,
     pub(super) synced_through: u64,
-    pub(super) offset: usize,
-    pub(super) bytes: usize,
-    pub(super) says_oldest: bool,
-    pub(super) has_snapshot: bool,
 }
 
 impl Scan {
@@ -44,8 +40,15 @@ impl Scan {
         Place { segment: self.id, offset: offset as u64 }
     }
 
-    pub(super) fn witnesses(&self) -> impl Iterator<Item = &Located> {
-        self.records.iter().chain(&self.stray)
+    /// The last record that follows the header, and those after a bad one.
+    pub(super) fn witnesses(&self) -> impl Iterator<Item = Located> {
+        self.records.last().into_iter().chain(self.stray.iter().map(|stray| stray.record))
+    }
+
+    /// The highest record that one of this segment knows to be durable.
+    pub(super) fn synced_through(&self) -> u64 {
+        let of_strays = self.stray.iter().map(|stray| stray.synced_through);
+        of_strays.fold(self.records.synced_through, u64::max)
     }
 }
 
@@ -90,7 +93,7 @@ fn scan(
         id,
         head: head.filter(|head| head.id == id),
         salt: head.map(|head| head.salt),
-        records: Vec::new(),
+        records: Records::default(),
         stray: Vec::new(),
         end: HEADER_BYTES.min(bytes.len()),
         begun: false,
@@ -102,31 +105,21 @@ fn scan(
             if frame.number != number {
                 break;
             }
-            scan.records.push(located(frame, scan.end));
+            scan.records.push(frame);
             scan.end += frame.bytes;
             // No log gets so far, but a damaged header may hold any number.
             let Some(next) = number.checked_add(1) else { break };
             number = next;
         }
+        scan.records.shrink_to_fit();
         let rest = record::peek(&bytes[scan.end..]);
         scan.begun = rest.is_some_and(|frame| frame.number == number);
     }
     Ok(scan)
 }
 
-fn located(frame: record::Frame, offset: usize) -> Located {
-    Located {
-        number: frame.number,
-        synced_through: frame.synced_through,
-        offset,
-        bytes: frame.bytes,
-        says_oldest: frame.says_oldest,
-        has_snapshot: frame.has_snapshot,
-    }
-}
-
 /// Finds whole records at any byte from `from` on whose number is above `above`.
-pub(super) fn find_strays(bytes: &[u8], from: usize, seed: u32, above: u64) -> Vec<Located> {
+pub(super) fn find_strays(bytes: &[u8], from: usize, seed: u32, above: u64) -> Vec<Stray> {
     const CHUNK: usize = 4096;
     let mut found = Vec::new();
     let mut at = from;
@@ -141,7 +134,8 @@ pub(super) fn find_strays(bytes: &[u8], from: usize, seed: u32, above: u64) -> V
         // The checksum comes last: old bytes have a possible length at thousands of offsets.
         match plausible.then(|| record::decode(rest, seed)).flatten() {
             Some(frame) => {
-                found.push(located(frame, at));
+                let record = Located { number: frame.number, offset: at, bytes: frame.bytes };
+                found.push(Stray { record, synced_through: frame.synced_through });
                 at += frame.bytes;
             }
             None => at += 1,

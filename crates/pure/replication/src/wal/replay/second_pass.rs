@@ -19,7 +19,8 @@ use crate::wal::record::{Entry, LogRecord};
 use crate::wal::terms::Terms;
 use crate::wal::writer::LiveSegment;
 
-use super::chain::{Chain, OpenSegment};
+use super::chain::{Chain, OpenPart};
+use super::records::Located;
 use super::{Place, Recovered, ReplayError, SegmentSource};
 
 /// An entry and its place in the log.
@@ -36,9 +37,9 @@ pub struct Replay<S> {
     chain: Chain,
     /// The oldest segment that is needed.
     oldest: SegmentId,
-    /// The place in `chain.valid` of the record to read next.
-    next_record: usize,
-    open: Option<OpenSegment>,
+    /// The record to read next, and the place of its segment in `chain.scans`.
+    next_record: Option<(usize, Located)>,
+    open: Option<OpenPart>,
     /// Segments with a record that counts and is known to be durable.
     used: BTreeSet<SegmentId>,
     /// The log as it was after the last record, without its entries.
@@ -69,9 +70,9 @@ impl<S: SegmentSource> Replay<S> {
     ) -> Replay<S> {
         Replay {
             source,
+            next_record: chain.next(None),
             chain,
             oldest,
-            next_record: 0,
             open: None,
             used: BTreeSet::new(),
             log,
@@ -153,19 +154,14 @@ impl<S: SegmentSource> Replay<S> {
     }
 
     fn is_next_uncovered(&self) -> bool {
-        let next = self.chain.valid.get(self.next_record);
-        next.is_some_and(|(_, record)| record.number > self.chain.covered)
+        self.next_record.is_some_and(|(_, record)| record.number > self.chain.covered)
     }
 
     /// Reads the next record that counts; `false` if there is none.
     fn read_record(&mut self) -> Result<bool, ReplayError> {
-        let next = self.chain.valid.get(self.next_record).copied();
-        let Some((at, record)) = next.filter(|(_, record)| record.number <= self.chain.through)
-        else {
-            return Ok(false);
-        };
-        self.next_record += 1;
-        let log_record = self.chain.read_log_record(&self.source, &mut self.open, at, &record)?;
+        let Some((at, record)) = self.next_record else { return Ok(false) };
+        self.next_record = self.chain.next(self.next_record);
+        let log_record = self.chain.read_log_record(&self.source, &mut self.open, at, record)?;
         let scan = &self.chain.scans[at];
         let (segment, place) = (scan.id, scan.at(record.offset));
         let needs_confirming_record = record.number > self.chain.covered;
@@ -248,7 +244,7 @@ impl<S: SegmentSource> Replay<S> {
             if index < known {
                 continue;
             }
-            // A copy, so that no entry keeps the whole segment in memory.
+            // A copy, so that no entry keeps the whole part in memory.
             let data = Bytes::copy_from_slice(&entry.data);
             let context = Bytes::copy_from_slice(&entry.context);
             self.entry_bytes += size(&entry);

@@ -28,11 +28,11 @@ impl<S> CheckedLog<S> {
         make_durable: impl FnOnce(&[Extent]) -> Result<(), E>,
     ) -> Result<(), E> {
         let chain = &mut self.chain;
-        let numbers = chain.covered + 1..=chain.through;
-        let records = chain.valid.iter().filter(|(_, record)| numbers.contains(&record.number));
-        let extents = records.map(|(at, record)| {
+        let records = std::iter::successors(chain.next(None), |it| chain.next(Some(*it)));
+        let uncovered = records.filter(|(_, record)| record.number > chain.covered);
+        let extents = uncovered.map(|(at, record)| {
             let start = if record.offset == HEADER_BYTES { 0 } else { record.offset };
-            Extent { segment: chain.scans[*at].id, bytes: start..record.offset + record.bytes }
+            Extent { segment: chain.scans[at].id, bytes: start..record.end() }
         });
         let tail: Vec<Extent> = extents.collect();
         let Some(last) = tail.last() else { return Ok(()) };
