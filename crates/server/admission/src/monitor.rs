@@ -32,6 +32,8 @@ const LIMIT_INTERVAL: Duration = Duration::from_millis(900);
 const RELEASE_PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The pause unless the process grows near its limit. A busy allocator waits as long by itself.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+/// Within the reserve, there is no pause after a growth by one of so many parts of it.
+const RELEASE_STEP_PARTS: u64 = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
@@ -116,6 +118,11 @@ impl Sampler {
     fn is_release_due(&self, used: u64) -> bool {
         let Shares { limit: Some(limit), reserve, .. } = self.reading.shares else { return false };
         let is_urgent = used > (limit - 2 * reserve).max(self.used_after_release);
+        // The allocator may touch new pages before those that a sweep has just freed.
+        if used > (limit - reserve).max(self.used_after_release + reserve / RELEASE_STEP_PARTS) {
+            return true;
+        }
+
         let pause = if is_urgent { RELEASE_PAUSE_MIN } else { RELEASE_INTERVAL };
 
         used > limit / 4 && self.released.elapsed() >= pause

@@ -4,14 +4,14 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use backup::offline;
+use free_pages::Allocator;
 use metastore::cli::{self, Outcome};
 use metastore::process;
-use mimalloc::MiMalloc;
 use telemetry::allocations::CountingAllocator;
 
 // A request allocates on one thread and frees on another, which takes the system's allocator more CPU time.
 #[global_allocator]
-static ALLOCATOR: CountingAllocator<MiMalloc> = CountingAllocator(MiMalloc);
+static ALLOCATOR: CountingAllocator<Allocator> = CountingAllocator(Allocator);
 
 fn main() -> ExitCode {
     static_link::ignore_host_modules();

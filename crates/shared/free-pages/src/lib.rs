@@ -2,9 +2,26 @@
 //!
 //! mimalloc does that only while the program allocates, and glibc only at the end of its heaps. So
 //! a member that rejects writes for lack of memory could keep what it has freed for ever.
+//!
+//! Each thread owns pages, and only it can give them up. Together they may hold tens of MiB that
+//! other threads have freed, and a different amount on each member. So each thread follows a
+//! release with one of its own.
 
-// Links the library that has `mi_collect`.
-use mimalloc as _;
+use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use mimalloc::MiMalloc;
+
+/// Only allocations of this size look for a release, so that the others cost nothing more.
+const CHECKED_BYTES_MIN: usize = 1 << 10;
+
+/// The calls of [`release`].
+static RELEASES: AtomicU32 = AtomicU32::new(0);
+
+thread_local! {
+    static FOLLOWED_RELEASES: Cell<u32> = const { Cell::new(0) };
+}
 
 // SAFETY: these are the signatures in `mimalloc.h` and `malloc.h`. Any thread may call both
 // functions at any time, with any argument.
@@ -15,10 +32,67 @@ unsafe extern "C" {
     safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
 }
 
+/// mimalloc, with threads that follow [`release`].
+pub struct Allocator;
+
 pub fn release() {
+    RELEASES.fetch_add(1, Ordering::Relaxed);
     mi_collect(true);
 
     // RocksDB uses the allocator of glibc, except in the static release.
     #[cfg(all(target_env = "gnu", not(target_feature = "crt-static")))]
     malloc_trim(0);
+}
+
+#[inline]
+fn follow_release(bytes: usize) {
+    if bytes >= CHECKED_BYTES_MIN {
+        let releases = RELEASES.load(Ordering::Relaxed);
+        if FOLLOWED_RELEASES.replace(releases) != releases {
+            mi_collect(true);
+        }
+    }
+}
+
+// SAFETY: each method passes its arguments and its result through, so the contract of mimalloc
+// holds. `follow_release` runs outside of mimalloc, and neither allocates nor panics.
+#[expect(unsafe_code, reason = "the trait of allocators is unsafe")]
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        follow_release(layout.size());
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        follow_release(layout.size());
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        follow_release(bytes);
+        unsafe { MiMalloc.realloc(block, layout, bytes) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    // SAFETY: this is the signature in `mimalloc.h`, and any size is valid.
+    #[expect(unsafe_code, reason = "no crate wraps this function")]
+    unsafe extern "C" {
+        safe fn mi_good_size(bytes: usize) -> usize;
+    }
+
+    /// `.cargo/config.toml` says why.
+    #[test]
+    fn a_large_block_has_a_page_of_its_own() {
+        assert!(mi_good_size(260 << 10) <= 300 << 10, "it is rounded up to a class of sizes");
+    }
 }
