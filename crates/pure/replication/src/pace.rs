@@ -37,7 +37,8 @@ impl Pace {
     /// Whether to publish and sweep before `entry`, because it deletes more than a turn holds. The
     /// member that admitted it had the memory of the garbage to spare.
     pub(crate) fn prepays(&mut self, state: &State, entry: &CommittedEntry) -> bool {
-        let count = if state.has_garbage() { apply_memory::deleted_keys(state, entry) } else { 0 };
+        let count =
+            if state.has_garbage() { apply_memory::deletion_changes(state, entry) } else { 0 };
         let is_large = count >= state.bounds().turn_changes;
         if is_large {
             self.owed_changes = self.owed_changes.saturating_add(REMOVED_PER_CHANGE * count);

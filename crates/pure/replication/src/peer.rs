@@ -9,10 +9,11 @@
 //! 5 reply        its answer
 //! 6 traced       the request of a command is traced
 //! 7 condition    the sender lacks a leader or needs a repair, or responds to that
+//! 8 room         the memory that the sender has left
 //! ```
 //!
 //! A member ignores kinds that it does not know, and requests with fields that it does not know. New ones need a new
-//! [format level](state::format_level).
+//! [format level](state::format_level), or a handshake that shows which members know them.
 //!
 //! A member takes requests of clients whether it leads or not, and forwards what only the leader can do. The member that
 //! has forwarded a command gets the outcome when it applies the entry itself.
@@ -21,6 +22,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
+use state::memory_room::SharedRoom;
 use state::{MemberId, RequestId, Term};
 
 use crate::messages::{ProposalError, Query, QueryReply};
@@ -31,7 +33,8 @@ mod rows;
 mod tests;
 
 use rows::{
-    CommandRow, CommandsRow, QueryRow, RefusedRow, ReplyRow, TracedRow, refused_number, refused_of,
+    CommandRow, CommandsRow, QueryRow, RefusedRow, ReplyRow, RoomRow, TracedRow, refused_number,
+    refused_of,
 };
 
 /// Content for the consensus of another member.
@@ -90,6 +93,8 @@ pub enum PeerMessage {
     Applier(ToApplier),
     /// For the server around the machines.
     Traced(TracedRequest),
+    /// The same.
+    Room(SharedRoom),
 }
 
 /// The bytes of a peer are not a message that this program knows.
@@ -114,6 +119,7 @@ const QUERY: u8 = 4;
 const REPLY: u8 = 5;
 const TRACED: u8 = 6;
 const CONDITION: u8 = 7;
+const ROOM: u8 = 8;
 
 /// A buffer for a message of raft, which is encoded behind its kind.
 pub(crate) fn begin_raft(message_bytes: usize) -> Vec<u8> {
@@ -156,6 +162,9 @@ impl PeerMessage {
             PeerMessage::Traced(TracedRequest { request, trace_id, span_id }) => {
                 let trace_id = trace_id.to_be_bytes().to_vec();
                 with_kind(TRACED, &TracedRow { request: request.0, trace_id, span_id: *span_id })
+            }
+            PeerMessage::Room(SharedRoom { free_bytes, is_filled }) => {
+                with_kind(ROOM, &RoomRow { free_bytes: *free_bytes, is_filled: *is_filled })
             }
         }
     }
@@ -200,6 +209,10 @@ impl PeerMessage {
                 let trace_id = trace_id.try_into().map_err(|_| PeerMessageError::Incomplete)?;
                 let (request, trace_id) = (RequestId(request), u128::from_be_bytes(trace_id));
                 PeerMessage::Traced(TracedRequest { request, trace_id, span_id })
+            }
+            ROOM => {
+                let RoomRow { free_bytes, is_filled } = RoomRow::decode(content)?;
+                PeerMessage::Room(SharedRoom { free_bytes, is_filled })
             }
             other => return Err(PeerMessageError::Unknown(other)),
         })

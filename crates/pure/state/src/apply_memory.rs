@@ -11,10 +11,11 @@ use crate::apply::{CommittedEntry, Payload};
 use crate::command::keyspace::DeleteInSteps;
 use crate::command::{self, DeleteRange, Operation, Put, Range, Replay, Txn, TxnOp, TxnOperation};
 use crate::engine::SectionSize;
+use crate::limits::counted_changes;
 use crate::mvcc::collector;
 use crate::mvcc::keys::Keys as _;
 use crate::mvcc::range::ReadError;
-use crate::types::{KeyRange, KeyspaceId, LeaseId};
+use crate::types::{KeyRange, KeyspaceId, LeaseId, Version};
 use crate::view::{ReadView, Reader};
 
 /// What the applier needs for a change at its peak, without its fixed buffers.
@@ -143,8 +144,8 @@ fn of_deletion(view: &ReadView, range: &KeyRange, prev_kv: bool, prices: Prices)
     }
 }
 
-/// The most keys that an entry deletes of those that `state` has.
-pub fn deleted_keys(state: &State, entry: &CommittedEntry) -> u64 {
+/// The most [changes](crate::Totals) that an entry makes by deleting keys that `state` has.
+pub fn deletion_changes(state: &State, entry: &CommittedEntry) -> u64 {
     let Payload::Batch(bytes) = &entry.payload else { return 0 };
     // Applying it reports the error.
     let Ok((_, commands)) = command::decode_batch(bytes.clone()) else { return 0 };
@@ -155,7 +156,19 @@ pub fn deleted_keys(state: &State, entry: &CommittedEntry) -> u64 {
 
 fn deleted_by(state: &State, id: KeyspaceId, operation: &Operation) -> u64 {
     let Some(keyspace) = state.keyspace(id) else { return 0 };
-    let of_lease = |id| keyspace.leases.get(LeaseId(id)).map_or(0, |it| it.keys.len() as u64);
+    let of_key = |key: &[u8]| counted_changes(key.len() as u64);
+    let of_lease = |id| {
+        let keys = keyspace.leases.get(LeaseId(id)).into_iter().flat_map(|it| &it.keys);
+        keys.map(|key| of_key(key)).sum()
+    };
+    let of_range = |range: &KeyRange| {
+        let mut count = 0;
+        keyspace.index.scan_at(range, Version::MAX, &mut |record| {
+            count += of_key(record.key());
+            ControlFlow::Continue(())
+        });
+        count
+    };
 
     match operation {
         Operation::InKeyspace(it) if id.is_default() => it
@@ -166,8 +179,8 @@ fn deleted_by(state: &State, id: KeyspaceId, operation: &Operation) -> u64 {
         Operation::LeaseExpire(expire) => expire.ids.iter().copied().map(of_lease).sum(),
         _ => {
             let count = |step: Step<'_>| match step {
-                Step::Delete(delete) if delete.range_end.is_empty() => 1,
-                Step::Delete(delete) => keyspace.index.count(&delete.keys()),
+                Step::Delete(delete) if delete.range_end.is_empty() => of_key(&delete.key),
+                Step::Delete(delete) => of_range(&delete.keys()),
                 Step::Put(_) => 0,
             };
             sum(operation, &count, |count| *count)

@@ -33,6 +33,9 @@ const OVERDRAFT_BYTES: u64 = 1 << 20;
 /// The overdraft counts each new version as the deletion of such a key.
 const USUAL_KEY: SectionSize = SectionSize { entries: 1, bytes: 45 };
 
+/// The other members learn of a change by one of so many parts of the free memory.
+const SHARED_STEP_PARTS: u64 = 64;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryRoom {
     Enough,
@@ -68,6 +71,33 @@ pub struct MemoryUsage {
     pub older_history_bytes: u64,
     pub versions: u64,
     pub live_keys: u64,
+    /// The least room of the other voters.
+    pub others: Option<SharedRoom>,
+}
+
+/// What a member tells the others, because it must apply what they admit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharedRoom {
+    /// For deletions.
+    pub free_bytes: u64,
+    /// The data must not grow.
+    pub is_filled: bool,
+}
+
+impl SharedRoom {
+    #[must_use]
+    pub fn least(self, other: SharedRoom) -> SharedRoom {
+        SharedRoom {
+            free_bytes: self.free_bytes.min(other.free_bytes),
+            is_filled: self.is_filled || other.is_filled,
+        }
+    }
+
+    /// Whether the difference is worth a message.
+    pub fn differs_from(self, other: SharedRoom) -> bool {
+        let step_bytes = (self.free_bytes / SHARED_STEP_PARTS).max(OVERDRAFT_BYTES / 2);
+        self.is_filled != other.is_filled || self.free_bytes.abs_diff(other.free_bytes) > step_bytes
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,6 +135,7 @@ pub struct MemoryPlanner {
     fitted_bytes: Option<u64>,
     scarce_since_ms: Option<u64>,
     full_since_ms: Option<u64>,
+    is_filled: bool,
     /// The size of the history at which the overdraft is unused.
     paid_versions: Option<u64>,
     live_keys: u64,
@@ -118,8 +149,16 @@ impl MemoryPlanner {
         }
     }
 
-    pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
-        let MemoryUsage { used_bytes, leased_bytes, versions, live_keys, .. } = usage;
+    /// The room of this member alone, after [`MemoryPlanner::plan`].
+    pub fn shared(&self, usage: MemoryUsage) -> SharedRoom {
+        // Its clients do not restrict those of the others.
+        let used_bytes = usage.used_bytes.saturating_sub(usage.traffic_bytes);
+        let free_bytes = self.free_bytes(MemoryUsage { used_bytes, ..usage });
+        SharedRoom { free_bytes, is_filled: self.is_filled }
+    }
+
+    fn free_bytes(&self, usage: MemoryUsage) -> u64 {
+        let used_bytes = usage.used_bytes;
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
 
         // The member with the least room decides.
@@ -128,7 +167,12 @@ impl MemoryPlanner {
 
         let kept_bytes =
             COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3);
-        let free_bytes = limit_bytes.saturating_sub(used_bytes + kept_bytes);
+        limit_bytes.saturating_sub(used_bytes + kept_bytes)
+    }
+
+    pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
+        let MemoryUsage { leased_bytes, versions, live_keys, others, .. } = usage;
+        let free_bytes = self.free_bytes(usage).min(others.map_or(u64::MAX, |it| it.free_bytes));
 
         // No compaction takes back the keys that other members have admitted meanwhile.
         let new_keys = live_keys.saturating_sub(std::mem::replace(&mut self.live_keys, live_keys));
@@ -160,6 +204,8 @@ impl MemoryPlanner {
 
         let has_grown = data_bytes > *fitted_bytes;
         let is_filled = is_large && (has_grown || lasting_bytes > used_bytes_max);
+        self.is_filled = is_filled;
+
         let lasts = |since_ms: &mut Option<u64>, holds: bool| {
             *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
             since_ms.map(|since_ms| now_ms - since_ms)
@@ -206,6 +252,20 @@ mod tests {
         ]) {
             assert_eq!(planner.plan(1000 * second, usage(used, data)), room, "at {second} s");
         }
+    }
+
+    #[test]
+    fn a_member_admits_the_deletions_that_fit_the_others() {
+        let mut fuller = planner(800 << 20, 100 << 20);
+        let of_fuller = MemoryUsage { traffic_bytes: 20 << 20, ..usage(730 << 20, 600 << 20) };
+        fuller.plan(0, of_fuller);
+        let shared = fuller.shared(of_fuller);
+        assert_eq!(shared, SharedRoom { free_bytes: 42 << 20, is_filled: true });
+
+        let mut emptier = planner(800 << 20, 100 << 20);
+        let of_emptier = MemoryUsage { others: Some(shared), ..usage(650 << 20, 600 << 20) };
+        assert_eq!(emptier.plan_applying(of_emptier, Prices::IN_MEMORY).free_bytes, 42 << 20);
+        assert_eq!(emptier.shared(of_emptier).free_bytes, 102 << 20, "it does not echo the others");
     }
 
     #[test]

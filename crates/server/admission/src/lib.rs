@@ -28,7 +28,7 @@ mod pool;
 mod shares;
 mod stalled;
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Instant;
 
 use tokio::sync::watch;
@@ -49,7 +49,7 @@ use state::memory_room::MemoryRoom;
 /// The three budgets of clients each get one of so many parts of the free memory.
 const FREE_MEMORY_PARTS: u64 = 3;
 
-/// They shrink no further than to their shares divided by this. Then they fit into the reserve.
+/// They shrink no further than to their shares divided by this, if that fits into the reserve.
 const SHARE_DIVISOR_MAX: u64 = 4;
 
 /// The budgets and clients of a member. [`Shares`] describes each budget.
@@ -69,7 +69,10 @@ pub struct Admission {
     pub stalled: StalledClients<ConnectionSlot>,
     /// The limit less the memory of the process and the reserve.
     free_bytes: AtomicU64,
+    /// The most that one response may take of it, or of the reserve.
+    response_bytes: AtomicU64,
     room: AtomicU8,
+    are_others_filled: AtomicBool,
 }
 
 impl Admission {
@@ -89,7 +92,9 @@ impl Admission {
             holds: Holds::default(),
             stalled: StalledClients::new(),
             free_bytes: AtomicU64::new(u64::MAX - shares.reserve),
+            response_bytes: AtomicU64::new(u64::MAX / 2),
             room: AtomicU8::new(MemoryRoom::Enough as u8),
+            are_others_filled: AtomicBool::new(false),
             shares: watch::Sender::new(shares),
         }
     }
@@ -107,23 +112,19 @@ impl Admission {
     /// Takes the shares of a new limit. [`Admission::set_memory`] resizes the other budgets.
     pub fn set_shares(&self, shares: Shares) {
         self.liveness.set_max(shares.liveness);
+        self.peers.set_max(shares.peers);
         self.shares.send_replace(shares);
     }
 
     /// Takes a sample of the memory, and resizes the budgets to what is left.
     pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
         let Shares {
-            requests,
-            requests_max,
-            streams,
-            lists,
-            unread_max,
-            commands,
-            peers,
-            reserve,
-            ..
+            requests, requests_max, streams, lists, unread_max, commands, reserve, ..
         } = self.shares();
-        self.free_bytes.store(unused_bytes.saturating_sub(reserve), Ordering::Relaxed);
+        let free_bytes = unused_bytes.saturating_sub(reserve);
+        let response_bytes = (free_bytes / 3 * 2).max(unused_bytes.min(reserve) / 3);
+        self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.response_bytes.store(response_bytes, Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
 
         for (budget, share, max) in [
@@ -137,14 +138,13 @@ impl Admission {
             // It shrinks only as reservations end. Otherwise a client that holds its seven eighths
             // would suddenly hold all of it.
             let kept = (budget.taken() / 7 * 8).min(budget.max());
-            budget.set_max(size.max(kept).max(share / SHARE_DIVISOR_MAX));
+            let least = share.min(unused_bytes.max(reserve)) / SHARE_DIVISOR_MAX;
+            budget.set_max(size.max(kept).max(least));
         }
 
-        // The queues for a catch-up are sized by these two, and would not fit into the reserve.
+        // Commands stay after their clients have gone.
         let free = unused_bytes.saturating_sub(reserve / 2) / FREE_MEMORY_PARTS;
-        for (budget, share) in [(&self.commands.all, commands), (&self.peers, peers)] {
-            budget.set_max(free.clamp(share / SHARE_DIVISOR_MAX, share));
-        }
+        self.commands.all.set_max(free.clamp(commands / SHARE_DIVISOR_MAX, commands));
     }
 
     /// Closes the connections of clients that have stopped reading, if others need their memory.
@@ -157,7 +157,22 @@ impl Admission {
         }
     }
 
-    /// Whether new data fits, as of the last sample.
+    /// Notes whether the data fills the memory of another voter.
+    pub fn set_others_filled(&self, is_filled: bool) {
+        self.are_others_filled.store(is_filled, Ordering::Relaxed);
+    }
+
+    /// Whether new data fits this member and the other voters.
+    pub fn room_for_data(&self) -> MemoryRoom {
+        match self.memory_room() {
+            MemoryRoom::Enough if self.are_others_filled.load(Ordering::Relaxed) => {
+                MemoryRoom::Scarce
+            }
+            own => own,
+        }
+    }
+
+    /// Whether new data fits this member, as of the last sample.
     pub fn memory_room(&self) -> MemoryRoom {
         MemoryRoom::ALL[usize::from(self.room.load(Ordering::Relaxed))]
     }
@@ -176,7 +191,8 @@ impl Admission {
     /// The limits for one response in `budget`.
     pub fn response_limit(&self, budget: &Budget) -> ResponseLimit {
         let charged_max = budget.root().max() / 16 * 7;
-        ResponseLimit { bytes_max: charged_max.max(self.free_memory_bytes() / 3 * 2), charged_max }
+        let bytes_max = charged_max.max(self.response_bytes.load(Ordering::Relaxed));
+        ResponseLimit { bytes_max, charged_max }
     }
 }
 
@@ -214,7 +230,7 @@ mod tests {
             [requests, streams, lists].map(|budget| budget.max() >> 20)
         };
         assert_eq!(sizes_mib("--name=a", 482), [150, 150, 150]);
-        assert_eq!(sizes_mib("--name=a", 10), [32, 16, 8]);
+        assert_eq!(sizes_mib("--name=a", 10), [16, 16, 8]);
         assert_eq!(sizes_mib("--max-in-flight-bytes=419430400", 482), [400, 150, 150]);
         assert_eq!(sizes_mib("--max-unread-bytes=1048576", 482), [150, 1, 1]);
     }
@@ -230,7 +246,7 @@ mod tests {
 
         drop(held);
         admission.set_memory(50 << 20, MemoryRoom::Enough);
-        assert_eq!(admission.requests.max(), 32 << 20);
+        assert_eq!(admission.requests.max(), 16 << 20);
     }
 
     #[test]

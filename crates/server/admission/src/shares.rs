@@ -42,7 +42,9 @@ pub struct Shares {
     pub unread_max: u64,
     /// Commands that are not committed, also after their clients have gone.
     pub commands: u64,
-    /// Messages of other members that wait for the consensus or the applier.
+    /// Messages of other members that wait for the consensus or the applier. So many bytes of
+    /// entries may also wait for the disk or the applier. Both fit into the reserve, because a
+    /// member that catches up may end with all other memory full.
     pub peers: u64,
     /// Events that wait for watch streams.
     pub watch_events: u64,
@@ -87,7 +89,7 @@ impl Shares {
             lists: or(flags.unread, part(2, 512)),
             unread_max: or(flags.unread, u64::MAX),
             commands: part(3, 256),
-            peers: part(3, 512),
+            peers: part(1, 1024) / 2,
             watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),
             connections: usize::try_from(bytes / PARTS * 6 / CONNECTION_BYTES)
                 .unwrap_or(usize::MAX),

@@ -306,7 +306,7 @@ impl KeyspaceApi {
         if cost_bytes == 0 {
             return Ok(());
         }
-        if self.shared.admission.memory_room() != MemoryRoom::Enough {
+        if self.shared.admission.room_for_data() != MemoryRoom::Enough {
             self.wait_for_memory().await?;
         }
         if self.store.quota_available(cost_bytes)

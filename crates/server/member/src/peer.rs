@@ -42,9 +42,11 @@ use config::{Config, Url};
 use parking_lot::Mutex;
 use peer_dial::Dialer;
 use replication::messages::{ConsensusInput, EntryId, Fatal, PeerLane};
+use replication::peer::PeerMessage;
 use replication::roster::Roster;
 use state::engine::{EngineError, EngineView};
 use state::members::Members;
+use state::memory_room::SharedRoom;
 use state::view::{Reader, Tables};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Stamp};
@@ -70,6 +72,7 @@ mod releases;
 pub(crate) mod remaining_etcd;
 pub(crate) mod reports;
 pub(crate) mod requests;
+mod rooms;
 mod round_trips;
 pub(crate) mod sender;
 mod snapshots;
@@ -131,6 +134,7 @@ struct Shared {
     /// Each outgoing queue may be as large as this budget.
     queue_budget: admission::Budget,
     releases: Mutex<releases::Releases>,
+    rooms: Mutex<rooms::Rooms>,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -189,6 +193,7 @@ impl Peers {
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
             queue_budget: admission.peers.clone(),
             releases: Mutex::default(),
+            rooms: Mutex::default(),
             snapshot_rate: config.log.snapshot_rate,
             reader: reader.clone(),
             catch_up: Arc::default(),
@@ -248,6 +253,27 @@ impl Peers {
         let releases = self.0.releases.lock();
         let started = members.iter().filter(|it| !it.name.is_empty()).map(|it| it.member_id());
         started.filter(|id| *id != self.0.member).any(|id| releases.may_be_older(id))
+    }
+
+    /// Tells the other members how much memory this one has left.
+    pub(crate) fn share_room(&self, own: SharedRoom) {
+        if !self.0.rooms.lock().take_own(Instant::now(), own) {
+            return;
+        }
+
+        // An older release would count the message as invalid.
+        let mut receivers = self.others();
+        receivers.retain(|member| !self.0.releases.lock().may_be_older(*member));
+        for member in receivers {
+            self.send(member, PeerLane::Control, PeerMessage::Room(own).encode());
+        }
+    }
+
+    /// The least room of the other voters. A member without a vote must not stop the cluster.
+    pub(crate) fn room_of_others(&self) -> Option<SharedRoom> {
+        let members = self.0.members.lock();
+        let is_voter = |member| members.get(member).is_some_and(|it| !it.is_learner);
+        self.0.rooms.lock().least(Instant::now(), is_voter)
     }
 
     /// The URLs of the members that have called this one.

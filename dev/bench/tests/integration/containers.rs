@@ -19,9 +19,9 @@ fn the_default_engine_serves_in_a_small_container() {
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn single_members_outlast_some_seeds_of_the_search() {
-    // Other seeds still find kills, which `docs/design/memory.md` lists.
-    for seed in ["0", "102", "104"] {
+fn members_outlast_some_seeds_of_the_search() {
+    // Both engines, one and three members, restarts, backlogs and slow readers.
+    for seed in ["0", "1", "2", "101", "103", "105"] {
         let Some(steps) = run_in_cgroups(&["memory-search", "--first-seed", seed]) else { return };
         assert!(steps.contains(" passes"), "{steps}");
     }

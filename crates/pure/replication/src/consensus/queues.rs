@@ -12,7 +12,7 @@ use state::mutants::{self, Mutant};
 
 use crate::limits;
 
-use super::startup::open::BACKLOG_BYTES_MAX;
+use super::startup::open::{BACKLOG_BYTES_MAX, CACHED_LOG_BYTES};
 use super::{Config, Consensus};
 
 /// Bytes of entries in the log that are not applied yet. Above it commands wait, so that a slow engine
@@ -67,11 +67,12 @@ pub struct Queues {
 }
 
 impl Config {
-    /// Bounds the entries that wait in memory for a slow disk or applier. A follower takes more
-    /// than a leader adds.
+    /// Bounds the entries that wait in memory for a slow disk, applier or follower. A follower takes
+    /// more than a leader adds.
     pub fn fit_queues(&mut self, waiting_bytes: u64) {
         self.backlog_bytes_max = BACKLOG_BYTES_MAX.min(waiting_bytes);
         self.queues.unapplied_bytes = UNAPPLIED_BYTES_MAX.min(waiting_bytes / 2);
+        self.cached_log_bytes = CACHED_LOG_BYTES.min(waiting_bytes);
     }
 }
 

@@ -72,6 +72,14 @@ pub(super) struct TracedRow {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct RoomRow {
+    #[prost(uint64, tag = "1")]
+    pub(super) free_bytes: u64,
+    #[prost(bool, tag = "2")]
+    pub(super) is_filled: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct QueryRow {
     #[prost(fixed64, tag = "1")]
     pub(super) request: u64,

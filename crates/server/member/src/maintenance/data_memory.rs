@@ -11,6 +11,7 @@ use conventions::size;
 use state::apply_memory::Prices;
 use state::footprint::Footprint;
 use state::memory_room::{MemoryLimits, MemoryPlanner, MemoryUsage};
+use state::outcome::AlarmType;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 
@@ -104,6 +105,12 @@ impl DataMemory {
             memory::log_room(room, usage.used_bytes, limit);
         }
 
+        self.handle.peers.share_room(self.planner.shared(usage));
+        // With an alarm, the state rejects new data, and gives clients the error that they know.
+        let has_alarm =
+            || self.handle.reader().inspect(|it| it.tables.alarms.is_active(AlarmType::NO_SPACE));
+        admission.set_others_filled(usage.others.is_some_and(|it| it.is_filled && !has_alarm()));
+
         let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
         admission.applying.set_room(self.planner.plan_applying(usage, prices));
         admission.set_memory(limit.saturating_sub(usage.used_bytes), room);
@@ -170,6 +177,7 @@ impl DataMemory {
             older_history_bytes: superseded * older.version_bytes,
             versions: size.versions,
             live_keys: footprint.live_keys,
+            others: handle.peers.room_of_others(),
         }
     }
 

@@ -234,6 +234,10 @@ async fn until_expelled(peers: &Peers, headers: &HeaderMap) -> Refusal {
 /// Hands a message to the core thread; `false` if it is invalid or too many are waiting.
 fn deliver(peers: &Peers, from: MemberId, encoded: &Bytes) -> bool {
     let message = match PeerMessage::decode(encoded) {
+        Ok(PeerMessage::Room(room)) => {
+            peers.0.rooms.lock().receive(std::time::Instant::now(), from, room);
+            return true;
+        }
         Ok(message) => message,
         Err(error) => {
             METRICS.peers.invalid_messages.inc();

@@ -27,7 +27,9 @@ impl PeerInbox {
     pub(crate) fn reserve(&self, message: &PeerMessage, bytes: usize) -> Option<Reservation> {
         let budget = match message {
             PeerMessage::Consensus(_) => &self.consensus,
-            PeerMessage::Applier(_) | PeerMessage::Traced(_) => &self.applier,
+            PeerMessage::Applier(_) | PeerMessage::Traced(_) | PeerMessage::Room(_) => {
+                &self.applier
+            }
         };
         budget.take((bytes + MESSAGE_OVERHEAD_BYTES) as u64)
     }

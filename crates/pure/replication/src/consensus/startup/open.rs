@@ -43,7 +43,7 @@ const PROPOSAL_ELECTIONS_MAX: usize = 8;
 /// Milliseconds between two ticks; etcd's number.
 const TICK_MS: u64 = 100;
 /// Bytes of applied entries kept in memory for followers that are a little behind.
-const CACHED_LOG_BYTES: u64 = 4 << 20;
+pub(crate) const CACHED_LOG_BYTES: u64 = 4 << 20;
 /// Bytes of log segments kept for other members: those that were away for longer get a snapshot.
 const FOLLOWER_LOG_BYTES_MAX: u64 = 1 << 30;
 /// Bytes of entries that a follower takes before they are durable and applied. Further ones are dropped as if they were lost,

@@ -32,7 +32,7 @@ impl KeyspaceApi {
             loop {
                 // Clients list the alarms after this error. A member without a vote raises none.
                 let has_alarm = self.store.inspect_cluster(|it| it.tables.alarms.contains(alarm));
-                match self.shared.admission.memory_room() {
+                match self.shared.admission.room_for_data() {
                     MemoryRoom::Enough => return Ok(()),
                     MemoryRoom::Full if has_alarm || self.store.is_standby() => {
                         return Err(EtcdError::NoSpace);
@@ -54,7 +54,7 @@ impl KeyspaceApi {
     /// sample.
     pub(crate) fn needs_apply_memory(&self, operation: &Operation) -> bool {
         apply_memory::may_be_large(operation)
-            || self.shared.admission.memory_room() != MemoryRoom::Enough
+            || self.shared.admission.room_for_data() != MemoryRoom::Enough
                 && apply_memory::may_delete(operation)
     }
 
