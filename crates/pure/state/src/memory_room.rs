@@ -157,6 +157,14 @@ impl MemoryPlanner {
         SharedRoom { free_bytes, is_filled: self.is_filled }
     }
 
+    /// Whether new data must be rejected for another voter. One with a much smaller limit, or
+    /// another engine, does not stop the cluster.
+    pub fn are_others_filled(&self, usage: MemoryUsage) -> bool {
+        let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
+        usage.others.is_some_and(|it| it.is_filled)
+            && usage.used_bytes > limit_bytes - 2 * reserve_bytes
+    }
+
     fn free_bytes(&self, usage: MemoryUsage) -> u64 {
         let used_bytes = usage.used_bytes;
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
@@ -172,7 +180,11 @@ impl MemoryPlanner {
 
     pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
         let MemoryUsage { leased_bytes, versions, live_keys, others, .. } = usage;
-        let free_bytes = self.free_bytes(usage).min(others.map_or(u64::MAX, |it| it.free_bytes));
+
+        // A voter with much less room has a smaller limit, or another engine.
+        let own_bytes = self.free_bytes(usage);
+        let least_bytes = own_bytes.saturating_sub(self.limits.reserve_bytes);
+        let free_bytes = others.map_or(own_bytes, |it| it.free_bytes.clamp(least_bytes, own_bytes));
 
         // No compaction takes back the keys that other members have admitted meanwhile.
         let new_keys = live_keys.saturating_sub(std::mem::replace(&mut self.live_keys, live_keys));
@@ -266,6 +278,11 @@ mod tests {
         let of_emptier = MemoryUsage { others: Some(shared), ..usage(650 << 20, 600 << 20) };
         assert_eq!(emptier.plan_applying(of_emptier, Prices::IN_MEMORY).free_bytes, 42 << 20);
         assert_eq!(emptier.shared(of_emptier).free_bytes, 102 << 20, "it does not echo the others");
+        assert!(emptier.are_others_filled(of_emptier));
+
+        let mut larger = planner(1600 << 20, 200 << 20);
+        assert_eq!(larger.plan_applying(of_emptier, Prices::IN_MEMORY).free_bytes, 702 << 20);
+        assert!(!larger.are_others_filled(of_emptier));
     }
 
     #[test]

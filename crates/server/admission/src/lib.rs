@@ -166,7 +166,7 @@ impl Admission {
     pub fn room_for_data(&self) -> MemoryRoom {
         match self.memory_room() {
             MemoryRoom::Enough if self.are_others_filled.load(Ordering::Relaxed) => {
-                MemoryRoom::Scarce
+                MemoryRoom::Full
             }
             own => own,
         }

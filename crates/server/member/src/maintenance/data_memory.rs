@@ -11,7 +11,6 @@ use conventions::size;
 use state::apply_memory::Prices;
 use state::footprint::Footprint;
 use state::memory_room::{MemoryLimits, MemoryPlanner, MemoryUsage};
-use state::outcome::AlarmType;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 
@@ -106,10 +105,7 @@ impl DataMemory {
         }
 
         self.handle.peers.share_room(self.planner.shared(usage));
-        // With an alarm, the state rejects new data, and gives clients the error that they know.
-        let has_alarm =
-            || self.handle.reader().inspect(|it| it.tables.alarms.is_active(AlarmType::NO_SPACE));
-        admission.set_others_filled(usage.others.is_some_and(|it| it.is_filled && !has_alarm()));
+        admission.set_others_filled(self.planner.are_others_filled(usage));
 
         let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
         admission.applying.set_room(self.planner.plan_applying(usage, prices));

@@ -25,13 +25,13 @@ impl KeyspaceApi {
     /// # Errors
     /// The data fills the memory, or the wait was in vain.
     pub(crate) fn wait_for_memory(&self) -> BoxFuture<'_, Result<()>> {
-        let alarm = AlarmMember { member: self.store.member_id(), alarm: AlarmType::NO_SPACE };
+        let is_no_space = |it: AlarmMember| it.alarm == AlarmType::NO_SPACE;
         let deadline = Instant::now() + WAIT_MAX;
 
         Box::pin(async move {
             loop {
                 // Clients list the alarms after this error. A member without a vote raises none.
-                let has_alarm = self.store.inspect_cluster(|it| it.tables.alarms.contains(alarm));
+                let has_alarm = self.store.inspect_cluster(|it| it.tables.alarms.iter().any(is_no_space));
                 match self.shared.admission.room_for_data() {
                     MemoryRoom::Enough => return Ok(()),
                     MemoryRoom::Full if has_alarm || self.store.is_standby() => {
