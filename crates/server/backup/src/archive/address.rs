@@ -6,8 +6,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use http::Uri;
+use object_store::ClientConfigKey;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::path::Path as ObjectPath;
+
+use super::proxy::Proxy;
 
 /// The prefix of addresses in S3.
 const S3: &str = "s3://";
@@ -122,10 +125,19 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         {
             bail!("it is not a URL such as https://s3.example.com")
         }
+        Key::Endpoint | Key::S3Endpoint if value.contains(['?', '#']) => {
+            bail!("it must end with its host, its port or its path")
+        }
         Key::Region | Key::DefaultRegion if !is_name(value) => {
             bail!("it is not a region such as {DEFAULT_REGION}")
         }
-        Key::VirtualHostedStyleRequest | Key::SkipSignature | Key::UnsignedPayload
+        Key::Client(ClientConfigKey::ProxyUrl) if Proxy::parse(value).is_none() => {
+            bail!("it is not a proxy such as http://proxy.example.com:3128")
+        }
+        Key::VirtualHostedStyleRequest
+        | Key::SkipSignature
+        | Key::UnsignedPayload
+        | Key::Client(ClientConfigKey::AllowHttp)
             if switch(value).is_none() =>
         {
             bail!("it is neither true nor false")
@@ -185,6 +197,9 @@ mod tests {
         for (name, value) in [
             ("AWS_ENDPOINT", "store:9000"),
             ("AWS_ENDPOINT_URL", "http://store:99999"),
+            ("AWS_ENDPOINT", "http://store:9000/?a=b"),
+            ("AWS_PROXY_URL", "socks5://gate:1080"),
+            ("AWS_ALLOW_HTTP", "maybe"),
             ("AWS_REGION", "eu west"),
             ("AWS_SESSION_TOKEN", "first\nsecond"),
             ("AWS_SKIP_SIGNATURE", "maybe"),

@@ -87,7 +87,7 @@ fn covers(entry: &str, host: &str) -> bool {
 }
 
 impl Proxy {
-    fn parse(text: &str) -> Option<Proxy> {
+    pub(super) fn parse(text: &str) -> Option<Proxy> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let scheme =
             ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;

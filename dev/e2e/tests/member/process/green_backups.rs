@@ -67,6 +67,7 @@ rows! {
     an_archived_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(S3::archive));
     a_deleted_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(|s3, key| s3.set_object(key, None)));
     a_cut_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(S3::cut));
+    a_cut_increment_of_an_idle_tenant: Restores(|| with_idle_tenant(cut_if_increment));
     a_deleted_label_of_a_tenant: Restores(without_label);
     a_new_tenant_without_increments: Restores(with_new_tenant);
     a_damaged_backup_of_an_idle_tenant:
@@ -151,6 +152,12 @@ fn with_different_key() -> Scene {
 
     write(new);
     scene
+}
+
+fn cut_if_increment(s3: &S3, key: &str) {
+    if key.ends_with(".increment") {
+        s3.cut(key);
+    }
 }
 
 /// Strikes all backups of a tenant whose last full backup has all of its data.
