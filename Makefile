@@ -115,6 +115,6 @@ conformance: ## judges the binary of make build with etcd's end-to-end tests and
 fmt: ## formats all sources
 	cargo fmt --all
 
-lint: ## format, clippy, documentation, shellcheck, gofmt, go vet, eslint, tsc, cargo-deny and tidy
+lint: ## format, clippy, documentation, shellcheck, gofmt, go vet, ruff, eslint, tsc, cargo-deny and tidy
 	@scripts/prepare lint
 	@scripts/with-ccache cargo xtask lint

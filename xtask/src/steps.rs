@@ -28,8 +28,8 @@ pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
     Ok(report.violations.is_empty())
 }
 
-/// Runs format, clippy, documentation, shellcheck, gofmt, go vet, eslint, tsc, cargo-deny and tidy. It does not stop after an error,
-/// so that one run shows all.
+/// Runs format, clippy, documentation, shellcheck, gofmt, go vet, ruff, eslint, tsc, cargo-deny and
+/// tidy. It does not stop after an error, so that one run shows all.
 pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
     let lints: [(&[&str], &[&str], &[&str]); 4] = [
         (&["fmt", "--all", "--check"], &[], &[]),
@@ -47,6 +47,7 @@ pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
     passed &= timed("shared libraries", || features::are_shared(root))?;
     passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
     passed &= timed("gofmt and go vet", || succeeds(Command::new(root.join("scripts/lint-go"))))?;
+    passed &= timed("ruff", || succeeds(Command::new(root.join("scripts/lint-python"))))?;
     let scripts = Command::new(root.join("crates/server/console/browser/lint"));
     passed &= timed("eslint and tsc", || succeeds(scripts))?;
     passed &= timed("tidy", || tidy(root))?;

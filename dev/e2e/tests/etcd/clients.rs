@@ -25,6 +25,7 @@ use compat::process::{End, Server};
 use e2e::binaries::{self, Binaries};
 use testkit::{Follow, PATIENCE, Running};
 
+mod c_core;
 mod gateway;
 mod story;
 mod tls;
