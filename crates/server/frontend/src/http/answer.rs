@@ -20,6 +20,10 @@ const JOINED_FACTOR: u64 = 3;
 const READS: [&str; 3] =
     ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch", "/metastore.v1.Batch/BatchGet"];
 
+/// Makes nginx pass each part of a stream on at once.
+pub(super) const UNBUFFERED: (http::HeaderName, http::HeaderValue) =
+    (http::HeaderName::from_static("x-accel-buffering"), http::HeaderValue::from_static("no"));
+
 /// The headers that every gRPC request has.
 pub(super) fn grpc_headers() -> HeaderMap {
     HeaderMap::from_iter([

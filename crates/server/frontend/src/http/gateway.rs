@@ -148,7 +148,8 @@ async fn stream(mut messages: Messages) -> Response {
         line.push('\n');
         Some((Ok::<_, Infallible>(Bytes::from(line)), (None, messages)))
     });
-    (status, [(header::CONTENT_TYPE, JSON)], Body::from_stream(lines)).into_response()
+    (status, [(header::CONTENT_TYPE, JSON), super::answer::UNBUFFERED], Body::from_stream(lines))
+        .into_response()
 }
 
 /// A message of a stream, or the error that ends it.

@@ -23,6 +23,7 @@ mod methods;
 mod parameters;
 mod problem;
 mod queue;
+mod unused_body;
 mod watch;
 
 use std::sync::Arc;
@@ -128,6 +129,8 @@ async fn open(
         let answer = calls.call(&login).await?;
         calls.set_token(&answer.token);
     }
+
+    let request = unused_body::check(&calls, request).await?;
     Ok((calls, request))
 }
 

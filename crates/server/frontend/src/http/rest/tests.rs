@@ -252,6 +252,46 @@ async fn a_watch_has_an_id_before_its_first_event() {
 }
 
 #[tokio::test]
+async fn no_route_ignores_parameters_in_its_body() {
+    let member = TestServer::start().await;
+    let description: Value = serde_json::from_str(super::DESCRIPTION).expect("JSON");
+
+    let mut count = 0;
+    for (path, methods) in description["paths"].as_object().expect("paths") {
+        for (method, operation) in methods.as_object().expect("methods") {
+            if operation.get("responses").is_none()
+                || operation.get("requestBody").is_some()
+                || path == "/openapi.json"
+            {
+                continue;
+            }
+
+            let request = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));
+            for body in ["ttl=3600", r#"{"ttl":3600}"#] {
+                let reply = send(&member, &request, &[], body).await;
+                assert!(reply.status == 400 && reply.body.contains("no body"), "{request}");
+            }
+            count += 1;
+        }
+    }
+    assert!(count >= 14, "{count} operations");
+
+    for body in ["", "{}", "\u{feff}{ }\r\n", "null"] {
+        assert_eq!(send(&member, "POST /leases?ttl=60", &[], body).await.status, 201, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn streams_ask_a_proxy_not_to_buffer_them() {
+    let member = TestServer::start().await;
+    let create = r#"{"create_request":{"key":"YQ=="}}"#;
+    for (request, body) in [("GET /kv/a?watch", ""), ("POST /v3/watch", create)] {
+        let response = begin(&member, request, &[], body).await;
+        assert_eq!(response.headers()["x-accel-buffering"], "no", "{request}");
+    }
+}
+
+#[tokio::test]
 async fn a_batch_writes_reads_and_deletes_many_keys() {
     let member = TestServer::start().await;
     let put = send(&member, "POST /batch/put?atomic", &[], r#"{"a":"1","b":"2","c":"3"}"#).await;

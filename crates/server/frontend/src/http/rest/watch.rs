@@ -7,6 +7,7 @@
 //! ```
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::IntoResponse as _;
@@ -16,14 +17,19 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::mvccpb::event::EventType;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::Status;
 
 use super::calls::Calls;
 use super::items::item;
 use super::{Answer, Problem};
-use crate::http::answer::AnswerMessages;
+use crate::http::answer::{AnswerMessages, UNBUFFERED};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// Proxies close a connection after 30 or 60 s without a byte.
+const COMMENT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Watches from `revision` on, or after the event that a client has seen last, or from now on.
 pub(super) async fn answer(
@@ -73,13 +79,23 @@ pub(super) async fn answer(
             Some(first) => (first, messages),
             None => next(messages?).await?,
         };
-        Some((Ok::<_, Infallible>(Bytes::from(text)), (None, messages)))
+        Some((Bytes::from(text), (None, messages)))
     });
+    let stream = with_comments(stream).map(Ok::<_, Infallible>);
+
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
+        UNBUFFERED,
     ];
     Ok((headers, Body::from_stream(stream)).into_response())
+}
+
+/// Clients ignore a comment, and proxies take it as a sign of life.
+fn with_comments(texts: impl Stream<Item = Bytes>) -> impl Stream<Item = Bytes> {
+    let mut interval = interval_at(Instant::now() + COMMENT_INTERVAL, COMMENT_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    texts.timeout_repeating(interval).map(|text| text.unwrap_or(Bytes::from_static(b":\n\n")))
 }
 
 /// The text of the next response, and the messages after it unless it is the last one. `None` at the end.
@@ -127,4 +143,16 @@ fn text(response: &pb::WatchResponse) -> String {
 fn event(name: &str, data: &serde_json::Value, id: Option<i64>) -> String {
     let id = id.map_or_else(String::new, |id| format!("id: {id}\n"));
     format!("event: {name}\ndata: {data}\n{id}\n")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_stream_has_comments_between_its_events() {
+    let late = futures_util::stream::once(async {
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        Bytes::from("late")
+    });
+    let texts = tokio_stream::once(Bytes::from("early")).chain(late);
+
+    let sent: Vec<Bytes> = with_comments(texts).collect().await;
+    assert_eq!(sent, ["early", ":\n\n", ":\n\n", "late"]);
 }

@@ -58,7 +58,8 @@ async fn a_secured_member_refuses_these_requests_unless_it_is_configured() {
 async fn a_user_has_the_permissions_of_its_roles() {
     let member = member_with_users(RestAccess::On).await;
     let as_user = async |request: &str, login: &str| -> Reply {
-        send(&member, request, &[("authorization", login)], "1").await
+        let body = if request.starts_with("PUT") { "1" } else { "" };
+        send(&member, request, &[("authorization", login)], body).await
     };
     // `ada:a:b`, `ada:wrong` and `root:r`.
     let (ada, wrong, root) = ("Basic YWRhOmE6Yg==", "Basic YWRhOndyb25n", "Basic cm9vdDpy");
