@@ -84,6 +84,7 @@ mod request_body;
 mod response;
 mod shutdown_stream;
 mod snapshot_message;
+pub(crate) mod status;
 mod stream_end;
 mod upgrade;
 mod watch;
@@ -190,7 +191,7 @@ impl Services {
         };
         let answer = match begun {
             Ok(answer) => answer,
-            Err(status) => return Either::Left(ready(status.into_http())),
+            Err(status) => return Either::Left(ready(status::response(&status))),
         };
         // A copy, because the URI keeps a whole buffer of the connection in memory.
         let path: Box<str> = head.uri.path().into();
@@ -210,7 +211,7 @@ impl Services {
                     body.count_in(metrics);
                     respond(body)
                 }
-                Err(status) => status.into_http(),
+                Err(status) => status::response(&status),
             };
             if let Some(deadline) = deadline {
                 response.body_mut().end_at(deadline);

@@ -109,6 +109,11 @@ impl GrpcBody {
         self.metrics = metrics;
     }
 
+    /// Whether it has ended inside a message.
+    pub(crate) fn is_broken_off(&self) -> bool {
+        matches!(self.content, Content::Empty) && self.unsent_bytes > 0
+    }
+
     /// The frame for the next bytes. It follows the boundaries of the messages through them.
     fn send(&mut self, data: Bytes) -> Frame<Bytes> {
         let (mut bytes, mut messages) = (&data[..], 0);
@@ -205,7 +210,7 @@ impl http_body::Body for GrpcBody {
                 };
                 match charged {
                     Ok(messages) => return Poll::Ready(Some(Ok(self.send(messages)))),
-                    Err(status) => trailers(&status),
+                    Err(status) => super::status::trailers(&status),
                 }
             }
         };
@@ -224,15 +229,6 @@ pub(super) fn one_header(name: HeaderName, value: &'static str) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(2);
     headers.insert(name, HeaderValue::from_static(value));
     headers
-}
-
-fn trailers(status: &Status) -> HeaderMap {
-    let mut trailers = HeaderMap::new();
-    if status.add_header(&mut trailers).is_err() {
-        // Text that no header can hold: the code still tells what to do.
-        trailers.insert("grpc-status", HeaderValue::from(status.code() as i32));
-    }
-    trailers
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,6 +17,7 @@ use tonic::Status;
 
 use super::body::GrpcBody;
 use super::call_options;
+use super::status;
 
 /// Whether these are the headers of a gRPC request. The content type may have a subtype, but
 /// `application/grpc-web` is another protocol.
@@ -52,14 +53,14 @@ pub(super) fn refusal<B>(request: &Request<B>) -> Option<Response<GrpcBody>> {
         return Some(with_http_status(Status::internal(text), StatusCode::METHOD_NOT_ALLOWED));
     }
     if timeout.is_some_and(|timeout| timeout.is_zero()) {
-        return Some(Status::from(EtcdError::DeadlineExceeded).into_http());
+        return Some(status::response(&EtcdError::DeadlineExceeded.into()));
     }
     match encoding(request.headers()) {
         b"" | b"identity" | b"gzip" => None,
         unknown => {
             let unknown = String::from_utf8_lossy(unknown);
             let text = format!("grpc: Decompressor is not installed for grpc-encoding {unknown:?}");
-            Some(Status::unimplemented(text).into_http())
+            Some(status::response(&Status::unimplemented(text)))
         }
     }
 }
@@ -70,7 +71,7 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
 }
 
 fn with_http_status(status: Status, http: StatusCode) -> Response<GrpcBody> {
-    let mut response = status.into_http();
+    let mut response = status::response(&status);
     *response.status_mut() = http;
     response
 }

@@ -141,7 +141,7 @@ async fn unavailable(State(check): State<Check>, uri: Uri, headers: HeaderMap) -
         true => tonic::Status::failed_precondition(member::startup::USE_OTHER_MEMBER),
         false => tonic::Status::unavailable(text),
     };
-    status.into_http::<axum::body::Body>()
+    crate::grpc::status::response(&status)
 }
 
 fn ok() -> Response {

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | 3.4, `Status` and other calls to one member | the endpoint as configured: `http://10.0.0.1:2379` |
 //! | 3.5.0, all calls (Kubernetes 1.22) | `#initially=[http://10.0.0.1:2379]` |
+//! | gRPC's C core, with several addresses | `10.0.0.1:2379,10.0.0.2:2379` |
+//! | the same, with a Unix socket | `run%2Fetcd.sock` |
 //! | all others | `10.0.0.1:2379` |
 //!
 //! etcd does not read it. The HTTP/2 library here does, and refuses the request without asking anybody. So the header
@@ -20,9 +22,12 @@
 //! Both sides keep a table of earlier headers. Here its entry is shorter by the difference of the names, so that the
 //! library keeps each entry at least as long as the client refers to it.
 //!
-//! `host` is no pseudo-header, and none may follow it. Clients in Go send `:authority` as the fourth and last one; where
-//! it comes earlier it is left alone. Requests after the first refer to the table, until the client has to send
-//! the text again: the connection is followed for as long as its authority may need it.
+//! `host` is no pseudo-header, and none may follow it. Clients in Go send `:authority` as the
+//! fourth and last one. The C core sends it earlier, but without Huffman's code. There the text is
+//! overwritten with `-` from its first `,`, `%` or `/`.
+//!
+//! Requests after the first refer to the table, until the client has to send the text again: the
+//! connection is followed for as long as its authority may need it.
 
 use super::frames::{FrameHead, FrameSplitter, HEADERS, PADDED, Piece};
 
@@ -35,6 +40,10 @@ const HEADERS_BEFORE: u8 = 3;
 const AUTHORITY: u8 = 0x41;
 /// The same with number 38.
 const HOST: u8 = 0x66;
+const AUTHORITY_NUMBER: u32 = 1;
+const AUTHORITY_NAME: &[u8] = b":authority";
+/// The bit of a length which says that the text is Huffman-coded.
+const HUFFMAN: u8 = 0x80;
 /// The bits of a length that its first byte holds.
 const LENGTH_BITS: u32 = 7;
 /// More bits than any number here needs.
@@ -85,6 +94,8 @@ impl Frames {
 struct Headers {
     count: u8,
     next: Next,
+    /// Of the text that is being read.
+    is_huffman: bool,
 }
 
 /// What the next byte is.
@@ -120,9 +131,32 @@ enum Number {
 
 #[derive(Clone, Copy, Debug)]
 enum Text {
+    /// It is that of the authority, as far as it has been read.
+    AuthorityName,
     Name,
     Value,
-    Authority,
+    Renamed,
+    Authority(Part),
+}
+
+/// Where a byte is in an authority that keeps its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Valid,
+    /// An address of IPv6, whose zone begins with `%`.
+    InBrackets,
+    Overwritten,
+}
+
+impl Part {
+    fn at(self, byte: u8) -> Part {
+        match (self, byte) {
+            (Part::Valid, b'[') => Part::InBrackets,
+            (Part::InBrackets, b']') => Part::Valid,
+            (Part::Valid, b',' | b'%' | b'/') => Part::Overwritten,
+            _ => self,
+        }
+    }
 }
 
 /// How far the headers of a request have been read.
@@ -133,20 +167,18 @@ enum Progress {
     Authority {
         is_unusual: bool,
     },
-    /// There is none in the place where it can be renamed.
+    /// There is none that can be changed.
     NotFound,
 }
 
 impl Headers {
     fn read(&mut self, byte: &mut u8) -> Progress {
         match self.next {
-            Next::Header if self.count == HEADERS_BEFORE => {
-                if *byte != AUTHORITY {
-                    return Progress::NotFound;
-                }
+            Next::Header if self.count == HEADERS_BEFORE && *byte == AUTHORITY => {
                 *byte = HOST;
-                self.next = Next::Length { of: Text::Authority };
+                self.next = Next::Length { of: Text::Renamed };
             }
+            Next::Header if self.count > HEADERS_BEFORE => return Progress::NotFound,
             // The first bits tell the form of a header, the rest begin a number.
             Next::Header => match *byte {
                 0x80.. => self.begin_number(Number::Alone { is_header: true }, *byte, 7),
@@ -154,7 +186,10 @@ impl Headers {
                 0x20.. => self.begin_number(Number::Alone { is_header: false }, *byte, 5),
                 _ => self.begin_number(Number::Name, *byte, 4),
             },
-            Next::Length { of } => self.begin_number(Number::LengthOf(of), *byte, LENGTH_BITS),
+            Next::Length { of } => {
+                self.is_huffman = *byte & HUFFMAN != 0;
+                self.begin_number(Number::LengthOf(of), *byte, LENGTH_BITS);
+            }
             Next::Number { shift, .. } if shift > SHIFT_MAX => return Progress::NotFound,
             Next::Number { of, sum, shift } => {
                 let sum = sum + (u32::from(*byte & 0x7f) << shift);
@@ -164,8 +199,27 @@ impl Headers {
                     self.next = Next::Number { of, sum, shift: shift + 7 };
                 }
             }
-            Next::Text { of: Text::Authority, .. } => {
+            Next::Text { of: Text::Renamed, .. } => {
                 return Progress::Authority { is_unusual: is_unusual(*byte) };
+            }
+            Next::Text { of: Text::Authority(_), .. } if self.is_huffman => {
+                return Progress::NotFound;
+            }
+            Next::Text { of: Text::Authority(part), left } => {
+                let part = part.at(*byte);
+                if part == Part::Overwritten {
+                    *byte = b'-';
+                }
+                if left == 1 {
+                    return Progress::Authority { is_unusual: part == Part::Overwritten };
+                }
+                self.next = Next::Text { of: Text::Authority(part), left: left - 1 };
+            }
+            Next::Text { of: Text::AuthorityName, left }
+                if *byte != AUTHORITY_NAME[AUTHORITY_NAME.len() - left as usize] =>
+            {
+                self.next = Next::Text { of: Text::Name, left };
+                return self.read(byte);
             }
             Next::Text { of, left: 1 } => self.end_text(of),
             Next::Text { of, left } => self.next = Next::Text { of, left: left - 1 },
@@ -190,7 +244,13 @@ impl Headers {
                 self.next = Next::Header;
             }
             Number::Name if number == 0 => self.next = Next::Length { of: Text::Name },
+            Number::Name if number == AUTHORITY_NUMBER => self.end_text(Text::AuthorityName),
             Number::Name => self.next = Next::Length { of: Text::Value },
+            Number::LengthOf(Text::Name)
+                if number as usize == AUTHORITY_NAME.len() && !self.is_huffman =>
+            {
+                self.next = Next::Text { of: Text::AuthorityName, left: number };
+            }
             Number::LengthOf(text) if number == 0 => self.end_text(text),
             Number::LengthOf(text) => self.next = Next::Text { of: text, left: number },
         }
@@ -199,7 +259,8 @@ impl Headers {
     fn end_text(&mut self, of: Text) {
         match of {
             Text::Name => self.next = Next::Length { of: Text::Value },
-            Text::Value | Text::Authority => {
+            Text::AuthorityName => self.next = Next::Length { of: Text::Authority(Part::Valid) },
+            Text::Value | Text::Renamed | Text::Authority(_) => {
                 self.count = self.count.saturating_add(1);
                 self.next = Next::Header;
             }

@@ -62,6 +62,10 @@ impl<S> CoalescingWriter<S> {
         CoalescingWriter(Arc::new(Mutex::new(buffered)))
     }
 
+    pub(super) fn with_socket<T>(&self, action: impl FnOnce(&mut S) -> T) -> T {
+        action(&mut self.lock().socket)
+    }
+
     /// Only the task of the connection locks it, so that it never waits.
     fn lock(&self) -> MutexGuard<'_, Buffered<S>> {
         self.0.lock()

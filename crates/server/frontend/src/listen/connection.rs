@@ -11,21 +11,17 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd as _, BorrowedFd};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use admission::connections::ConnectionSlot;
 use admission::{Admission, Pool};
 use api::caller::{Caller, Connection, RemoteAddress, WayIn};
 use api::limits::memory_budget::MemoryBudget;
-use bytes::Bytes;
 use config::Limits;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version, header};
-use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use rustix::net::{RecvFlags, recv};
 use telemetry::metrics::{Counted, METRICS};
@@ -45,11 +41,11 @@ use super::opening::OpenedSocket;
 use super::protocol::{Drain, Protocols, until_stopped_and_idle};
 use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
-use super::socket::ClientSocket;
+use super::response_body::ResponseBody;
+use super::socket::{ClientSocket, until_silent};
 use super::unread_body;
 use super::{ListenSettings, Routes};
-use crate::grpc::body::GrpcBody;
-use crate::grpc::{RequestBody, Services, headers};
+use crate::grpc::{RequestBody, Services, headers, status};
 use crate::http::next_protocol::NextProtocol;
 use crate::http::route;
 
@@ -290,6 +286,9 @@ impl Server {
             biased;
             () = closed => {}
             () = socket.run(served) => {}
+            () = until_silent(&socket, self.protocols.silence_max.filter(|_| is_http2)) => {
+                tracing::debug!(%address, "closing a connection that does not respond to pings");
+            }
         }
     }
 
@@ -359,48 +358,6 @@ async fn wait_for_client(mut socket: impl AsyncRead + Unpin) {
     let _ = tokio::time::timeout(FINAL_MESSAGES_MAX, rest).await;
 }
 
-/// The body of a response of either kind.
-enum ResponseBody {
-    Grpc(GrpcBody),
-    Http(axum::body::Body),
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        match &mut *self {
-            ResponseBody::Grpc(body) => {
-                Pin::new(body).poll_frame(context).map_err(|never| match never {})
-            }
-            ResponseBody::Http(body) => {
-                // Other requests share the connection. After the error, the body is not polled again.
-                let poll = AssertUnwindSafe(|| Pin::new(body).poll_frame(context));
-                let failed = |_| Poll::Ready(Some(Err(axum::Error::new("the body has panicked"))));
-                catch_unwind(poll).unwrap_or_else(failed)
-            }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            ResponseBody::Grpc(body) => body.is_end_stream(),
-            ResponseBody::Http(body) => body.is_end_stream(),
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            ResponseBody::Grpc(body) => body.size_hint(),
-            ResponseBody::Http(body) => body.size_hint(),
-        }
-    }
-}
-
 /// Handles one request, and measures it for the metrics and the log of slow requests.
 ///
 /// The future is copied several times for each request. It stays small because [`begin`] is not `async`: an `async`
@@ -429,8 +386,9 @@ fn begin(
     let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
     let response = match grpc_services(routes, &request) {
         Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
+            let body = ResponseBody::of_call(request.uri().path());
             let response = services.call(request.map(RequestBody::Connection), caller);
-            Either::Left(response.map(|response| response.map(ResponseBody::Grpc)))
+            Either::Left(response.map(move |response| response.map(body)))
         }
         _ => Either::Right(Box::pin(respond_to_http(routes, caller, request, refusal))),
     };
@@ -453,7 +411,7 @@ async fn respond_to_http(
 ) -> Response<ResponseBody> {
     if let Some(refusal) = refusal {
         return match refusal.grpc_status().filter(|_| headers::is_grpc(request.headers())) {
-            Some(status) => status.into_http().map(ResponseBody::Grpc),
+            Some(status) => status::response(&status).map(ResponseBody::Grpc),
             None => empty(refusal.http_status()).map(ResponseBody::Http),
         };
     }

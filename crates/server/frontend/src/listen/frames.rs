@@ -6,6 +6,12 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const FRAME_HEAD_BYTES: usize = 9;
 /// The type of the frame that begins a request.
 pub(super) const HEADERS: u8 = 1;
+pub(super) const PING: u8 = 6;
+pub(super) const WINDOW_UPDATE: u8 = 8;
+/// The place of the type in a head.
+pub(super) const KIND_AT: usize = 3;
+/// A flag of `PING`.
+pub(super) const ACK: u8 = 1;
 /// A flag of `HEADERS` and `DATA`: the payload begins with the length of its padding.
 pub(super) const PADDED: u8 = 8;
 
@@ -41,6 +47,11 @@ pub(super) struct FrameHead {
 }
 
 impl FrameSplitter {
+    /// Forgets the beginning of a head that it has got last, and returns its length.
+    pub(super) fn take_back_head(&mut self) -> usize {
+        std::mem::take(&mut self.head_bytes)
+    }
+
     /// The piece that `bytes` begin with, and its length. The next call gets the bytes after it. `None` if there are no bytes.
     pub(super) fn next(&mut self, bytes: &[u8]) -> Option<(Piece, usize)> {
         bytes.first()?;

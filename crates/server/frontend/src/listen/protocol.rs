@@ -47,10 +47,16 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// response. A client that is silent for longer is unlikely to send one at this very moment.
 const NEXT_REQUEST_WAIT: Duration = Duration::from_secs(1);
 
+/// The library would accept only the response to its ping, which may wait behind a download. Here
+/// any byte is a sign of life, so its timeout is never reached.
+const PING_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+
 #[derive(Clone)]
 pub(super) struct Protocols {
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
+    /// How long a client of HTTP/2 may send nothing, although it gets a ping.
+    pub(super) silence_max: Option<Duration>,
 }
 
 /// When a connection stops taking requests.
@@ -82,11 +88,13 @@ impl Protocols {
             // The library counts late frames of rejected requests for the whole life of a connection, which may be months.
             .max_local_error_reset_streams(None)
             .keep_alive_interval(settings.keepalive_interval)
-            .keep_alive_timeout(settings.keepalive_timeout)
+            .keep_alive_timeout(PING_TIMEOUT)
             // gRPC has no use for it.
             .auto_date_header(false);
 
-        Protocols { http1, http2 }
+        let interval = settings.keepalive_interval;
+        let silence_max = interval.map(|it| it.saturating_add(settings.keepalive_timeout));
+        Protocols { http1, http2, silence_max }
     }
 
     pub(super) async fn serve_http2<S, F, B>(

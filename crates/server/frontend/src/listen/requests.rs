@@ -188,6 +188,9 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
             } else if let Some(trailers) = frame.trailers_ref() {
                 self.measurement.grpc_status = grpc_status(trailers);
             }
+        } else if frame.is_some() && self.measurement.metrics.is_some() {
+            // The call is reset.
+            self.measurement.grpc_status = Some(Code::Unavailable as u16);
         }
         Poll::Ready(frame)
     }

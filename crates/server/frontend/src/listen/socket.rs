@@ -9,20 +9,23 @@
 //! The connection stays open, because its client would open another one at once. Other connections of the address do not pause
 //! unless they send many such frames as well.
 
+use std::future::{pending, poll_fn};
 use std::io;
 use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::limits::memory_budget::MemoryBudget;
 use bytes::{Buf as _, BytesMut};
 use config::Limits;
 use telemetry::metrics::METRICS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::authority::Frames;
+use super::coalescing::CoalescingWriter;
+use super::frames::FRAME_HEAD_BYTES;
 use super::opening::OpenedSocket;
 use super::pings::{self, Pings};
 use super::useless_frames::UselessFrames;
@@ -33,11 +36,17 @@ const THROTTLED_READ_BYTES: usize = 512;
 /// Useless frames that each connection may send, whatever others at its address do.
 const FREE_USELESS_FRAMES: u32 = 16;
 
+/// The most that is read only to see that a client lives: the window updates of a long download.
+const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
+
 #[derive(Debug)]
 pub(super) struct ClientSocket<S> {
     socket: S,
     /// Read already, but not by the HTTP library.
     first_bytes: BytesMut,
+    /// So many of them begin the head of a frame, which the library gets only with its end.
+    withheld_bytes: usize,
+    last_read: Instant,
     /// `None` once the client is known to send `host:port`.
     authorities: Option<Frames>,
     frames: UselessFrames,
@@ -62,6 +71,8 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
         ClientSocket {
             socket: opened.socket,
             first_bytes: opened.first_bytes,
+            withheld_bytes: 0,
+            last_read: Instant::now(),
             authorities: Some(Frames::default()),
             frames: UselessFrames::default(),
             free_frames: FREE_USELESS_FRAMES,
@@ -73,6 +84,37 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
         }
     }
 
+    /// When the last bytes arrived. Nobody reads from a client while it does not take its
+    /// responses, so this looks into the socket.
+    fn last_sign_of_life(&mut self, context: &mut Context<'_>) -> Instant {
+        let mut bytes = [0; 1 << 10];
+        while self.first_bytes.len() < READ_AHEAD_BYTES_MAX {
+            let mut buffer = ReadBuf::new(&mut bytes);
+            let poll = Pin::new(&mut self.socket).poll_read(context, &mut buffer);
+            if !matches!(poll, Poll::Ready(Ok(()))) || buffer.filled().is_empty() {
+                break;
+            }
+
+            self.first_bytes.extend_from_slice(buffer.filled());
+            self.last_read = Instant::now();
+            context.waker().wake_by_ref();
+        }
+        self.last_read
+    }
+
+    /// Returns whether it has taken bytes out of `buffer`.
+    fn withhold_head(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+        self.withheld_bytes = self.frames.take_back_head();
+        if self.withheld_bytes == 0 {
+            return false;
+        }
+
+        let end = buffer.filled().len() - self.withheld_bytes;
+        self.first_bytes = [&buffer.filled()[end..], &self.first_bytes].concat()[..].into();
+        buffer.set_filled(end);
+        true
+    }
+
     fn poll_bytes(
         &mut self,
         context: &mut Context<'_>,
@@ -81,6 +123,17 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
         if self.first_bytes.is_empty() {
             return Pin::new(&mut self.socket).poll_read(context, buffer);
         }
+        if self.first_bytes.len() == self.withheld_bytes {
+            let mut rest = [0; FRAME_HEAD_BYTES];
+            let mut rest = ReadBuf::new(&mut rest);
+            ready!(Pin::new(&mut self.socket).poll_read(context, &mut rest))?;
+            if rest.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            self.first_bytes.extend_from_slice(rest.filled());
+        }
+
+        self.withheld_bytes = 0;
         let taken = self.first_bytes.len().min(buffer.remaining());
         buffer.put_slice(&self.first_bytes[..taken]);
         self.first_bytes.advance(taken);
@@ -112,8 +165,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         } else {
             ready!(self.poll_bytes(context, buffer))?;
         }
-        let now = Instant::now();
-        let count = self.frames.count(&buffer.filled()[before..], now);
+        self.last_read = Instant::now();
+        let now = self.last_read.into_std();
+        let count = self.frames.count(&mut buffer.filled_mut()[before..], now);
+        if self.withhold_head(buffer) && buffer.filled().len() == before {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         (0..self.frames.pings).for_each(|_| self.pings.received(now));
         if self.pings.are_too_many() {
             METRICS.refused("pings");
@@ -138,7 +196,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         self.is_throttled = !pause.is_zero();
         if self.is_throttled {
             METRICS.refused("useless_frames");
-            self.pause = Some(Box::pin(tokio::time::sleep(pause)));
+            self.pause = Some(Box::pin(sleep(pause)));
         }
         Poll::Ready(Ok(()))
     }
@@ -167,6 +225,48 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
     }
 }
 
+/// Waits until the client has sent nothing for so long.
+pub(super) async fn until_silent<S: AsyncRead + Unpin>(
+    socket: &CoalescingWriter<ClientSocket<S>>,
+    silence_max: Option<Duration>,
+) {
+    let Some(silence_max) = silence_max else { return pending().await };
+
+    let mut left = silence_max;
+    while !left.is_zero() {
+        Box::pin(sleep(left)).await;
+        let last = poll_fn(|context| {
+            Poll::Ready(socket.with_socket(|socket| socket.last_sign_of_life(context)))
+        });
+        left = silence_max.saturating_sub(last.await.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_byte_is_a_sign_of_life_even_if_the_library_does_not_read() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
+    let (mut client, socket) = tokio::io::duplex(100);
+    let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
+    let mut socket =
+        CoalescingWriter::new(ClientSocket::new(opened, MemoryBudget::default(), &limits));
+
+    let begun = Instant::now();
+    let send = async {
+        for byte in b"abc" {
+            client.write_u8(*byte).await.expect("there is room");
+            sleep(Duration::from_millis(3500)).await;
+        }
+    };
+    tokio::join!(send, until_silent(&socket, Some(Duration::from_secs(4))));
+    assert_eq!(begun.elapsed().as_secs(), 12);
+
+    let mut read = [0; 3];
+    socket.read_exact(&mut read).await.expect("they have arrived");
+    assert_eq!(&read, b"abc");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
     let memory = MemoryBudget::default();
@@ -174,7 +274,7 @@ async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
     let limits = config.expect("valid").config.limits;
     let seconds_to_read = async |frame: &[u8], count: usize| {
         let (begun, bytes) =
-            (tokio::time::Instant::now(), [super::frames::PREFACE, &frame.repeat(count)].concat());
+            (Instant::now(), [super::frames::PREFACE, &frame.repeat(count)].concat());
         let socket = tokio::io::join(&bytes[..], tokio::io::sink());
         let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
         let mut socket = ClientSocket::new(opened, memory.clone(), &limits);

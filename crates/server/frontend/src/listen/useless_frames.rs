@@ -9,13 +9,17 @@
 //! | a continuation of headers | one, and one for each KiB |
 //! | pings, settings, priorities and unknown frames | one, after the first few of a read |
 //!
-//! It reads only the heads of frames and the length of padding.
+//! It reads only the heads of frames and the length of padding. It also passes the frames to
+//! [`LateStreams`], so that they are split only once.
 
 use std::time::{Duration, Instant};
 
 use api::limits::memory_budget::USUAL_HEADER_BYTES;
 
-use super::frames::{FrameHead, FrameSplitter, HEADERS, PADDED, Piece};
+use super::frames::{
+    ACK, FrameHead, FrameSplitter, HEADERS, KIND_AT, PADDED, PING, Piece, WINDOW_UPDATE,
+};
+use super::late_streams::{LateStreams, UNKNOWN_KIND};
 
 /// A request that is cancelled after this time may have reached its deadline.
 const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
@@ -26,17 +30,14 @@ const CONTROL_FRAMES_PER_READ: u32 = 8;
 /// Types of frames.
 const DATA: u8 = 0;
 const RESET: u8 = 3;
-const PING: u8 = 6;
-const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 /// A flag of `DATA`.
 const END_STREAM: u8 = 1;
-/// A flag of `PING`.
-const ACK: u8 = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct UselessFrames {
     splitter: FrameSplitter,
+    late_streams: LateStreams,
     /// The length of a `DATA` frame that does not end its stream, if the next byte is the length of its padding.
     padded_length: Option<u32>,
     pub(super) newest_stream: u32,
@@ -56,7 +57,7 @@ pub(super) struct UselessFrames {
 
 impl UselessFrames {
     /// Counts the useless frames whose head ends in `bytes`, which follow those of the last call.
-    pub(super) fn count(&mut self, mut bytes: &[u8], now: Instant) -> u32 {
+    pub(super) fn count(&mut self, mut bytes: &mut [u8], now: Instant) -> u32 {
         if self.raised_at.take_if(|since| now >= *since + RAPID_RESET_TIME).is_some() {
             self.cancellable_stream = self.newest_stream;
         }
@@ -67,12 +68,27 @@ impl UselessFrames {
             if let Some(payload_bytes) = self.padded_length.take() {
                 count += u32::from(u32::from(bytes[0]) + 1 >= payload_bytes);
             }
-            if let Piece::Head(head) = piece {
-                count += self.begin_frame(head);
+            match piece {
+                Piece::Head(head) => {
+                    if self.late_streams.hides(&head) {
+                        bytes[KIND_AT] = UNKNOWN_KIND;
+                    }
+                    count += self.begin_frame(head);
+                }
+                Piece::Payload { .. } => {
+                    self.late_streams.read_payload(&bytes[..length], self.newest_stream);
+                }
+                Piece::Incomplete | Piece::Http1 => {}
             }
-            bytes = &bytes[length..];
+            bytes = &mut bytes[length..];
         }
         count
+    }
+
+    /// So many of the last bytes begin a frame that may have to be changed. The next call of
+    /// [`UselessFrames::count`] must get them again.
+    pub(super) fn take_back_head(&mut self) -> usize {
+        if self.late_streams.is_draining() { self.splitter.take_back_head() } else { 0 }
     }
 
     pub(super) fn server_has_written(&mut self, bytes: usize) {
@@ -130,7 +146,10 @@ mod tests {
         let bytes = [PREFACE, &frame(HEADERS, 1, 90), &useless, &frame(DATA, 3, 50)].concat();
         for piece in 1..100 {
             let (mut frames, now) = (UselessFrames::default(), Instant::now());
-            assert_eq!(bytes.chunks(piece).map(|read| frames.count(read, now)).sum::<u32>(), 5);
+            assert_eq!(
+                bytes.chunks(piece).map(|read| frames.count(&mut read.to_vec(), now)).sum::<u32>(),
+                5
+            );
         }
     }
 
@@ -141,7 +160,8 @@ mod tests {
             let bytes = [PREFACE, &[0, 0, length, DATA, PADDED, 0, 0, 0, 1], payload].concat();
             for piece in [1, bytes.len()] {
                 let (mut frames, now) = (UselessFrames::default(), Instant::now());
-                let count: u32 = bytes.chunks(piece).map(|read| frames.count(read, now)).sum();
+                let count: u32 =
+                    bytes.chunks(piece).map(|read| frames.count(&mut read.to_vec(), now)).sum();
                 assert_eq!(count, expected, "{payload:?}");
             }
         }
@@ -151,20 +171,20 @@ mod tests {
     fn a_request_may_be_cancelled_once_after_an_answer_or_a_deadline() {
         let (mut frames, now) = (UselessFrames::default(), Instant::now());
         assert_eq!(
-            frames.count(&[PREFACE, &frame(HEADERS, 1, 9000)].concat(), now),
+            frames.count(&mut [PREFACE, &frame(HEADERS, 1, 9000)].concat(), now),
             0,
             "a long token"
         );
         frames.server_has_written(100);
-        assert_eq!(frames.count(&frame(RESET, 1, 4).repeat(3), now), 2);
-        assert_eq!(frames.count(&frame(HEADERS, 3, 90), now), 0);
-        assert_eq!(frames.count(&frame(RESET, 3, 4), now + RAPID_RESET_TIME), 0);
-        assert_eq!(frames.count(&frame(WINDOW_UPDATE, 0, 4).repeat(30), now), 1);
+        assert_eq!(frames.count(&mut frame(RESET, 1, 4).repeat(3), now), 2);
+        assert_eq!(frames.count(&mut frame(HEADERS, 3, 90), now), 0);
+        assert_eq!(frames.count(&mut frame(RESET, 3, 4), now + RAPID_RESET_TIME), 0);
+        assert_eq!(frames.count(&mut frame(WINDOW_UPDATE, 0, 4).repeat(30), now), 1);
     }
 
     #[test]
     fn http1_has_no_frames() {
-        let request = [b"PUT /kv/a", &[0; 900][..]].concat();
-        assert_eq!(UselessFrames::default().count(&request, Instant::now()), 0);
+        let mut request = [b"PUT /kv/a", &[0; 900][..]].concat();
+        assert_eq!(UselessFrames::default().count(&mut request, Instant::now()), 0);
     }
 }

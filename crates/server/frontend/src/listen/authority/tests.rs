@@ -68,12 +68,40 @@ fn a_client_that_sends_host_and_port_is_not_followed() {
 }
 
 #[test]
-fn an_authority_before_other_pseudo_headers_is_left_alone() {
+fn an_authority_before_other_pseudo_headers_is_overwritten() {
+    for (sent, expected) in [
+        ("10.0.0.1:1,10.0.0.2:1", "10.0.0.1:1-----------"),
+        ("[fe80::1%25eth0]:1,[::1]:2", "[fe80::1%25eth0]:1--------"),
+        ("run%2Fetcd.sock", "run------------"),
+        ("/a", "--"),
+    ] {
+        // The name as text, and by its number with and without an entry in the table.
+        for name in [&b"\x40\x0a:authority"[..], b"\x41", b"\x01"] {
+            let connection = |authority: &str| {
+                let length = [u8::try_from(authority.len()).expect("it is short")];
+                let path = b"\x40\x0a:authoritx\x02/,";
+                let headers = [path, name, &length, authority.as_bytes(), b"\x83\x86"].concat();
+                [PREFACE, &frame(HEADERS, 4, &headers).repeat(2)].concat()
+            };
+            for piece_bytes in 1..100 {
+                let found = rewritten(&connection(sent), piece_bytes);
+                assert_eq!(
+                    found,
+                    (connection(expected), true),
+                    "{sent} in pieces of {piece_bytes}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn an_authority_that_is_valid_or_cannot_be_changed_is_left_alone() {
     for headers in [
-        // `:authority: http://a` as the third; none at all; one that is spelt out.
-        &b"\x83\x86\x41\x08http://a\x84"[..],
+        // `:authority: a:1` as the third; one that is Huffman-coded; none at all.
+        &b"\x83\x86\x41\x03a:1\x84"[..],
+        b"\x83\x86\x41\x83a,/\x84",
         b"\x83\x86\x84",
-        b"\x83\x86\x84\x40\x0a:authority\x08http://a",
     ] {
         let sent = [PREFACE, &frame(HEADERS, 4, headers), &frame(HEADERS, 4, URL)].concat();
         assert_eq!(rewritten(&sent, sent.len()), (sent, false));
@@ -105,7 +133,8 @@ fn no_bytes_make_it_panic_or_change_anything_else() {
         let sent = [PREFACE, &frame(HEADERS, random.u8(..), &headers), URL].concat();
         let (found, _) = rewritten(&sent, random.usize(1..20));
         for (before, after) in sent.iter().zip(&found) {
-            assert!(before == after || (*before, *after) == (AUTHORITY, HOST), "{sent:x?}");
+            let is_renamed = (*before, *after) == (AUTHORITY, HOST);
+            assert!(before == after || is_renamed || *after == b'-', "{sent:x?}");
         }
     }
 }
