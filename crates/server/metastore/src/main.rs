@@ -14,7 +14,7 @@ use telemetry::allocations::CountingAllocator;
 static ALLOCATOR: CountingAllocator<Allocator> = CountingAllocator(Allocator);
 
 fn main() -> ExitCode {
-    static_link::ignore_host_modules();
+    static_link::adapt_to_host();
     conventions::signals::install_defaults();
     let (program, loaded) = match cli::from_process() {
         Outcome::Start(program, loaded) => (program, loaded),

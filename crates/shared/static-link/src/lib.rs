@@ -1,12 +1,23 @@
-//! Keeps a static program from loading the shared libraries of its host.
+//! Lets a program run on hosts that are older or newer than its C library.
 //!
 //! glibc loads the modules that `/etc/nsswitch.conf` names. They are built for the host's version of glibc, and can crash a program
 //! that contains another version.
 
-/// Restricts glibc to the code that the program contains. It must come before the first lookup of a name.
+#[cfg(target_os = "linux")]
+mod system_calls;
+
+/// It must come before the first thread, and the first lookup of a name.
+pub fn adapt_to_host() {
+    ignore_host_modules();
+
+    #[cfg(target_os = "linux")]
+    system_calls::report_new_ones_as_missing();
+}
+
+/// Restricts glibc to the code that the program contains.
 ///
 /// A program that is linked dynamically has the libraries of its host, and keeps following their configuration.
-pub fn ignore_host_modules() {
+fn ignore_host_modules() {
     if cfg!(target_feature = "crt-static") {
         #[cfg(target_env = "gnu")]
         use_built_in_name_services();
