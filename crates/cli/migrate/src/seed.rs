@@ -90,7 +90,8 @@ impl Seed {
                 .map_err(|error| Failure::io(&format!("create {}", parent.display()), &error))?;
         }
         snapshot::save(source, file).await?;
-        self.restore(file, data_dir, report).await?;
+        let source_id = super::ends::cluster_id(&source.client).await?;
+        self.restore(file, data_dir, source_id, report).await?;
         if self.missing_dir().is_some() {
             let message = format!("{} is no data directory of etcd", data_dir.display());
             let advice =
@@ -100,11 +101,22 @@ impl Seed {
         Ok(())
     }
 
-    async fn restore(&self, file: &Path, data_dir: &Path, report: Report) -> Result<(), Failure> {
+    async fn restore(
+        &self,
+        file: &Path,
+        data_dir: &Path,
+        source_id: u64,
+        report: Report,
+    ) -> Result<(), Failure> {
         let program = if self.to_etcd { etcd_tool() } else { metastore() };
         let mut command = Command::new(&program);
         command.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data_dir);
-        command.args((!self.to_etcd).then_some("--follow")).args(&self.restore_flags);
+
+        // With the default token, etcd would return with its old id and a lower term, which Patroni
+        // rejects. A token among the operator's flags comes later, and counts.
+        let token = format!("--initial-cluster-token=after-{source_id:x}");
+        command.arg(if self.to_etcd { &token } else { "--follow" }).args(&self.restore_flags);
+
         let program = program.display();
         command.stdout(report.child_output());
         let status = ctl_core::program::run(&mut command).await.map_err(|error| {
