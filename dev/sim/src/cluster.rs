@@ -39,6 +39,7 @@ mod scenarios;
 mod settings;
 mod snapshots;
 pub mod startups;
+mod thin_link;
 mod undelayed;
 mod verdict;
 mod volumes;
@@ -413,6 +414,9 @@ impl Cluster {
         }
         let member = self.members.get_mut(&id).expect("members are never forgotten");
         let mut config = config(CLUSTER, id, &mut self.rng);
+        if self.settings.has_thin_link {
+            thin_link::enlarge_queues(&mut config);
+        }
         member.repeated_bytes_max = self.settings.repeated_bytes_max;
         config.auto_repair = true;
         config.election_ticks = self.settings.election_ticks;

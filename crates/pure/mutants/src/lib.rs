@@ -78,6 +78,7 @@ mutants! {
     SnapshotWithoutLearners: "Snapshots omit learners",
     EarlyAnswerNotCapped: "A response claims an unsynced commit index",
     BacklogUnlimited: "A follower's disk backlog is unbounded",
+    ProbeRepeatsEntries: "Each heartbeat repeats the entries of a probe",
     WaitingUnlimited: "Waiting commands are unbounded",
     UnconfirmedUnlimited: "Copies of unconfirmed commands are unbounded",
     UncommittedUnlimited: "Uncommitted entries are unbounded",

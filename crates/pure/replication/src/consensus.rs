@@ -42,6 +42,7 @@
 //! | `Membership` | whether a change may be proposed, and when a removed member stops |
 //! | `Liveness` | which members and leaders count as alive |
 //! | `Followers` | which followers progress, so that the log is kept for them |
+//! | `Flow` | how many entries are on their way to a follower |
 //! | `Repair` | which histories and data directories take part |
 //! | `Recovering` | how this member takes part in a recovery |
 //! | `SnapshotTransfers` | when a snapshot for other members is prepared and dropped |
@@ -107,6 +108,7 @@ use elections::liveness::Liveness;
 use elections::preference::Preference;
 pub use elections::timeouts;
 pub use log::damaged_files::DurableFiles;
+use log::flow::Flow;
 use log::followers::Followers;
 use log::pipeline::Pipeline;
 use log::snapshot_transfers::SnapshotTransfers;
@@ -150,6 +152,7 @@ pub struct Consensus {
     disk_watch: DiskWatch,
     disk_room: DiskRoom,
     followers: Followers,
+    flow: Flow,
     preference: Preference,
     replacement: Replacement,
     repair: Repair,

@@ -6,6 +6,7 @@ use fastrand::Rng;
 use state::MemberId;
 
 use super::settings::NetworkFaults;
+use super::thin_link::ThinLink;
 
 /// Which links work.
 #[derive(Debug, Default)]
@@ -14,6 +15,8 @@ pub(super) struct Network {
     cut: BTreeSet<(MemberId, MemberId)>,
     /// The members behind the partition of a disaster, which [`Network::heal`] leaves.
     pub(super) lost: BTreeSet<MemberId>,
+    /// All other links carry any number of bytes at once.
+    pub(super) thin: Option<ThinLink>,
 }
 
 /// When the copies of a message arrive.

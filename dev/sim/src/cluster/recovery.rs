@@ -49,7 +49,8 @@ impl Cluster {
         if self.settings.has_keyspaces && !self.has_all_keyspaces() {
             self.create_keyspaces()?;
         }
-        self.try_regions()
+        self.try_regions()?;
+        self.try_thin_link()
     }
 
     fn create_keyspaces(&mut self) -> Result<(), Violation> {

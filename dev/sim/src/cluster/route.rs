@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, LogWrite,
-    MembershipChange, RaftStatus,
+    MembershipChange, PeerLane, RaftStatus,
 };
 use replication::peer::{PeerMessage, ToConsensus};
 use replication::request_ids::is_own;
@@ -176,7 +176,15 @@ impl Cluster {
                 running.applier_inbox.push_back(ApplierInput::MembershipRefused { request, why });
                 self.schedule_applier(run);
             }
-            ConsensusOutput::Send { to, message, .. } => self.send(id, to, message),
+            ConsensusOutput::Send { to, lane, message } => {
+                match self.network.thin.as_mut().filter(|it| it.to == to && lane == PeerLane::Log) {
+                    Some(link) => {
+                        let delay_ms = link.send(self.now_ms, message.len() as u64);
+                        self.after(delay_ms, Event::Message { from: id, to, message });
+                    }
+                    None => self.send(id, to, message),
+                }
+            }
             ConsensusOutput::SendSnapshot { to, entry, message } => {
                 self.send_snapshot(run, to, entry, message);
             }

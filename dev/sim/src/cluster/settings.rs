@@ -74,6 +74,8 @@ pub struct Settings {
     pub deletes_in_steps: bool,
     /// Whether clients of all keyspaces delete ranges in one entry.
     pub deletes_ranges: bool,
+    /// Whether a follower returns over a thin link at the end. Then all queues are large.
+    pub has_thin_link: bool,
     /// Entries after which a member saves its state.
     pub checkpoint_entries: u64,
     /// Bytes of a snapshot that arrive at once.
@@ -167,6 +169,7 @@ impl Settings {
             deletes_in_steps: rng.u8(..3) > 0,
             // From a copy, so that the seeds of scripts keep their other choices.
             deletes_ranges: rng.clone().u8(..3) == 0,
+            has_thin_link: rng.clone().u64(..).is_multiple_of(8),
             checkpoint_entries: pick(rng, &[5, 30, 200]),
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
             regions: None,

@@ -4,6 +4,7 @@
 
 mod catch_up;
 pub(super) mod damaged_files;
+pub(super) mod flow;
 pub(super) mod followers;
 pub(super) mod pipeline;
 mod retention;

@@ -67,8 +67,8 @@ pub struct Queues {
 }
 
 impl Config {
-    /// Bounds the entries that wait in memory for a slow disk, applier or follower. A follower takes
-    /// more than a leader adds.
+    /// Bounds the entries that wait in memory for a slow disk, applier or follower. A follower
+    /// takes more than a leader adds.
     pub fn fit_queues(&mut self, waiting_bytes: u64) {
         self.backlog_bytes_max = BACKLOG_BYTES_MAX.min(waiting_bytes);
         self.queues.unapplied_bytes = UNAPPLIED_BYTES_MAX.min(waiting_bytes / 2);

@@ -41,6 +41,10 @@ impl Consensus {
                 self.fetched(wanted.low, Vec::new());
                 continue;
             }
+            if !self.flow.begin_fetch(&self.raw.raft, wanted.low) {
+                self.send_no_entries(wanted.low);
+                continue;
+            }
             emit(ConsensusOutput::Fetch(LogRange {
                 low: wanted.low,
                 high: wanted.high,
@@ -50,6 +54,14 @@ impl Consensus {
                 terms: self.raw.raft.store().terms().clone(),
             }));
         }
+    }
+
+    /// Lets raft go on as if the log ended before `low`.
+    fn send_no_entries(&mut self, low: u64) {
+        if let Some(context) = self.raw.mut_store().begin_fetched(low, Vec::new()) {
+            self.raw.on_entries_fetched(context);
+        }
+        self.raw.mut_store().end_fetched();
     }
 
     /// An estimate: segments are large, and entries are counted only since the startup.

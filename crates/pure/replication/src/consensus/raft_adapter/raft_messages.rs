@@ -97,8 +97,15 @@ impl Consensus {
         }
         let (committed, sent) = (self.raw.raft.raft_log.committed, self.raw.raft.msgs.len());
         let notes = Notes::of(message.entries.iter());
+        let is_acknowledgement = kind == MessageType::MsgAppendResponse
+            && !message.reject
+            && message.term == self.raw.raft.term;
+        let index = message.index;
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft declined a message: {error}");
+        }
+        if is_acknowledgement && self.raw.raft.state == raft::StateRole::Leader {
+            self.flow.acknowledged(&mut self.raw.raft, from.0, index);
         }
         self.with_repair(|it, log| it.keep_notes(log, notes));
         if self.raw.raft.leader_id == from.0

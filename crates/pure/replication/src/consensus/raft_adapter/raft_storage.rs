@@ -300,6 +300,10 @@ impl RaftStorage {
     ) -> raft::Result<Vec<Entry>> {
         let mut fetches = self.fetches.borrow_mut();
         let (first, entries) = &fetches.fetched;
+        if *first == low && entries.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let at = low.checked_sub(*first).and_then(|at| usize::try_from(at).ok());
         if let Some(entries) = at.and_then(|at| entries.get(at..)).filter(|rest| !rest.is_empty()) {
             let count = usize::try_from(high - low).unwrap_or(usize::MAX);

@@ -146,6 +146,9 @@ impl Consensus {
             if kind != MessageType::MsgSnapshot && self.is_too_old(to) {
                 continue;
             }
+            if kind == MessageType::MsgAppend {
+                self.flow.send(&self.raw.raft, &mut message);
+            }
             let encoded =
                 wire::encode(&self.repair.evidence_for_message(self.view(), &message), &message);
             if kind == MessageType::MsgSnapshot {

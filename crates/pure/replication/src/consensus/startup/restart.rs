@@ -322,6 +322,7 @@ fn start(
         disk_watch: DiskWatch::default(),
         disk_room: Default::default(),
         followers: Default::default(),
+        flow: Default::default(),
         preference: Default::default(),
         replacement: Replacement::default(),
         repair: Repair::new(config.directory, notes),
