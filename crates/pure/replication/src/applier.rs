@@ -79,8 +79,8 @@ pub struct Applier {
     tenants: Tenants,
     /// When a command was last proposed only to log the time.
     time_proposed: ClusterTime,
-    /// When this member has last renewed a lease.
-    last_renewal: Option<ClusterTime>,
+    /// [`State::first_deadline`] after this entry.
+    first_deadline: Option<(LogIndex, Option<ClusterTime>)>,
     member: MemberId,
     status: RaftStatus,
     request_ids: RequestIds,
@@ -156,7 +156,7 @@ impl Applier {
             lessor: Lessor::default(),
             tenants: Tenants::default(),
             time_proposed: ClusterTime::default(),
-            last_renewal: None,
+            first_deadline: None,
             member,
             status: RaftStatus::default(),
             request_ids,

@@ -182,7 +182,7 @@ impl Lessor {
         }
         // The leader before this one may have promised more than this renewal does.
         leadership.count_from(id, now.max(leadership.inherited_renewal(lease).unwrap_or(now)));
-        let is_proposed = leadership.logging.get(&id).is_some_and(|at| now <= after_grace(*at));
+        let is_proposed = leadership.is_proposed(id, now);
         if !leadership.covers(lease, now) && !mutants::is(Mutant::RenewalNotLogged) {
             if !is_proposed {
                 leadership.log_renewal(id, now, now);
@@ -210,6 +210,10 @@ impl Lessor {
         let Some(leadership) = &mut self.leadership else { return KeepAlive::NotLeader };
         let Some(lease) = leases.get(id) else { return KeepAlive::Unknown };
         if logged_at(lease) < asked && !leadership.covers(lease, asked) {
+            // It has waited for an earlier renewal, which a suspension has made useless.
+            if !leadership.is_proposed(id, asked) {
+                leadership.log_renewal(id, now, now);
+            }
             return KeepAlive::Logging;
         }
         // The client counts the lifetime from the reply. So the lease is prolonged by the time that
@@ -283,6 +287,14 @@ impl Lessor {
 impl Leadership {
     fn is_expiring(&self, id: LeaseId) -> bool {
         self.expiry.as_ref().is_some_and(|expiry| expiry.leases.contains(&id))
+    }
+
+    /// Whether a proposed renewal will cover one at this time.
+    fn is_proposed(&self, id: LeaseId, at: ClusterTime) -> bool {
+        let covers = |proposed: &ClusterTime| {
+            at <= *proposed || *proposed >= self.awake_since && at <= after_grace(*proposed)
+        };
+        self.logging.get(&id).is_some_and(covers)
     }
 
     fn has_windows(&self) -> bool {

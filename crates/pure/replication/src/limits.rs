@@ -48,8 +48,9 @@ const _: () = assert!(state::limits::EXPIRIES_PER_COMMAND <= EXPIRY_CANDIDATES_P
 /// has no other. All members must agree on it.
 pub const LEASE_RENEWAL_GRACE_MS: u64 = 1000;
 
-/// Renewals that no client waits for are logged at multiples of this, in milliseconds. While they come, a leader with peers
-/// logs at least its time as often. The rest of the grace is left for the next turn and the commit.
+/// Renewals that no client waits for are logged at multiples of this, in milliseconds. While they
+/// come, they keep the time in the log recent. The rest of the grace is left for the next turn and
+/// the commit.
 pub const LEASE_RENEWAL_INTERVAL_MS: u64 = 400;
 
 const _: () = assert!(2 * LEASE_RENEWAL_INTERVAL_MS < LEASE_RENEWAL_GRACE_MS);
@@ -58,9 +59,11 @@ const _: () = assert!(2 * LEASE_RENEWAL_INTERVAL_MS < LEASE_RENEWAL_GRACE_MS);
 /// not count. After an election, clients have as long to renew their leases.
 pub const LEADERLESS_MS_MAX: u64 = 3000;
 
-/// While there are leases, cluster time is logged at least this often, in milliseconds, even by an idle
-/// member: a restart continues from the last time in the log, and leases end late by the difference.
-pub const LEASE_TIME_MARK_MS: u64 = 5000;
+/// An idle leader logs the cluster time halfway to the first deadline of a lease or token, within
+/// these bounds in milliseconds. A restart continues from the last time in the log, and leases end
+/// late by the difference.
+pub const LEASE_TIME_MARK_MS_MIN: u64 = 1000;
+pub const LEASE_TIME_MARK_MS_MAX: u64 = 60_000;
 
 /// A command of the member itself that has not been applied is proposed again after this, in
 /// milliseconds: etcd's request timeout at default settings.

@@ -193,11 +193,14 @@ impl State {
         self.default.leases.len() + self.tenants.lease_count()
     }
 
-    /// Whether any keyspace has a lease, or a token that has not ended.
-    pub fn has_deadlines(&self) -> bool {
-        self.lease_count() > 0
-            || !self.default.tables.auth.tokens.is_empty()
-            || self.tenants.tokens_end() > self.time()
+    /// When the first lease or token of any keyspace ends, as far as the log says.
+    pub fn first_deadline(&self) -> Option<ClusterTime> {
+        let of_keyspace = |keyspace: &Keyspace| {
+            let of_lease = keyspace.leases.by_deadline().next().map(|(deadline, _)| deadline);
+            // An idle tenant keeps the tokens that have ended.
+            of_lease.into_iter().chain(keyspace.token_deadlines.first_after(self.time())).min()
+        };
+        self.tenants.keyspaces().chain([&self.default]).filter_map(of_keyspace).min()
     }
 
     /// Members, alarms, users, keyspaces and cluster version.

@@ -15,7 +15,7 @@ use crate::mvcc::write::Steps;
 use crate::outcome::Refusal;
 use crate::recovery::Recovery;
 use crate::tenant::{Applied, Request, Tenant, TenantChanges};
-use crate::types::{ClusterTime, KeyspaceId, Revision};
+use crate::types::{KeyspaceId, Revision};
 use removal::Removal;
 
 #[derive(Default)]
@@ -39,8 +39,6 @@ pub(crate) struct Tenants {
     /// Deleted tenants that the engine still has.
     removals: VecDeque<Removal>,
     lease_count: usize,
-    /// No token is valid after this time.
-    tokens_end: ClusterTime,
 }
 
 impl Tenants {
@@ -90,8 +88,8 @@ impl Tenants {
         self.lease_count
     }
 
-    pub(crate) fn tokens_end(&self) -> ClusterTime {
-        self.tokens_end
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
+        self.all.values().map(|tenant| &tenant.keyspace)
     }
 
     /// Applies a command to a tenant. Returns no reply if a later command brings it.
@@ -178,7 +176,6 @@ impl Tenants {
     fn count(&mut self, id: KeyspaceId) {
         let Tenant { keyspace, definition, .. } = &*self.all[&id];
         self.lease_count += keyspace.leases.len();
-        self.tokens_end = self.tokens_end.max(keyspace.token_deadlines.last());
         if !keyspace.is_swept() && !definition.is_restoring {
             self.unswept.insert(id);
         }

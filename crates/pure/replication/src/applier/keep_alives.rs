@@ -85,7 +85,6 @@ impl Applier {
             KeepAlive::Ending => None,
             KeepAlive::Logging => Some(asked),
             KeepAlive::Renewed { ttl_s } => {
-                self.last_renewal = self.last_renewal.max(Some(asked));
                 return self.reply(request, QueryReply::KeepAlive(Some(ttl_s)), outputs);
             }
             KeepAlive::Unknown => {

@@ -18,19 +18,12 @@ use state::{ClusterTime, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::limits::{
-    LEASE_RENEWAL_INTERVAL_MS, LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
+    LEASE_TIME_MARK_MS_MAX, LEASE_TIME_MARK_MS_MIN, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
 };
 use crate::messages::{ApplierOutput, ConsensusInput};
 
-/// The same for the leader of several members.
-const LEASE_TIME_MARK_MS_MAX: u64 = 1000;
-/// The same right after its election.
-const LEASE_TIME_MARK_MS_MIN: u64 = 200;
-/// Between these two, the interval is the age of the term divided by this.
-const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
-
-/// How long after a renewal an idle leader logs the time more often. For rarer renewals, that would take more syncs than it saves.
-const RENEWALS_EXPECTED_MS: u64 = 60_000;
+/// The shortest interval right after an election.
+const LEASE_TIME_MARK_MS_FIRST: u64 = 200;
 
 /// Time after which the end of the disk's alarm is proposed again. Writes are rejected until it is applied.
 const CLEAR_RETRY_MS: u64 = 1000;
@@ -119,23 +112,26 @@ impl Applier {
     }
 
     /// Whether the last entry is so old that a restart would prolong leases and tokens by too much: time after it is lost.
-    fn is_time_due(&self, now: ClusterTime) -> bool {
+    fn is_time_due(&mut self, now: ClusterTime) -> bool {
         let Some(leads_for_ms) = self.lessor.leads_for_ms(now) else { return false };
-        // A member that is elected right after its start loses this time, and restarts come in series. So a new leader logs it more often.
-        let interval_ms = if self.state.tables().members.iter().count() > 1 {
-            // A renewal needs a recent batch to get its response at once.
-            let is_renewing = self
-                .last_renewal
-                .is_some_and(|at| now.0.saturating_sub(at.0) <= RENEWALS_EXPECTED_MS);
-            let ms_max =
-                if is_renewing { LEASE_RENEWAL_INTERVAL_MS } else { LEASE_TIME_MARK_MS_MAX };
-            (leads_for_ms / LEASE_TIME_MARKS_PER_TERM).clamp(LEASE_TIME_MARK_MS_MIN, ms_max)
-        } else {
-            LEASE_TIME_MARK_MS
-        };
         let newest = self.state.time().max(self.time_proposed);
-        let late = now.0 >= newest.0.saturating_add(interval_ms);
-        late && self.state.has_deadlines()
+        let idle_ms = now.0.saturating_sub(newest.0);
+        if idle_ms < LEASE_TIME_MARK_MS_FIRST {
+            return false;
+        }
+
+        // It visits all keyspaces, and changes only with an entry.
+        let applied = self.state.applied();
+        self.first_deadline.take_if(|(index, _)| *index != applied);
+        let (_, deadline) =
+            *self.first_deadline.get_or_insert_with(|| (applied, self.state.first_deadline()));
+        let Some(deadline) = deadline else { return false };
+
+        let halfway_ms = deadline.0.saturating_sub(newest.0) / 2;
+        let interval_ms = halfway_ms.clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS_MAX);
+        // A member that is elected right after its start loses this time, and restarts come in
+        // series. So a new leader logs it more often.
+        idle_ms >= interval_ms.min(leads_for_ms / 2)
     }
 
     pub(super) fn propose(

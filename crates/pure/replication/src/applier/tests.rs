@@ -19,7 +19,7 @@ use watch::{HubInput, HubRequestId};
 
 use super::*;
 use crate::limits::{
-    CHANGE_ASKED_WITHIN_MS, LEASE_RENEWAL_GRACE_MS, LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS,
+    CHANGE_ASKED_WITHIN_MS, LEASE_RENEWAL_GRACE_MS, LEASE_TIME_MARK_MS_MAX, OWN_COMMAND_PAUSE_MS,
     OWN_COMMAND_RETRY_MS,
 };
 use crate::messages::{LeaseInfo, MembershipChange, ProposalError, Query};

@@ -121,9 +121,10 @@ impl TokenDeadlines {
         self.0.remove(&(token.deadline_ms, digest.clone()));
     }
 
-    /// When the last token ends.
-    pub(crate) fn last(&self) -> ClusterTime {
-        ClusterTime(self.0.last().map_or(0, |(deadline_ms, _)| *deadline_ms))
+    /// When the first token ends that is valid at `now`.
+    pub(crate) fn first_after(&self, now: ClusterTime) -> Option<ClusterTime> {
+        let mut later = self.0.range((now.0.checked_add(1)?, Bytes::new())..);
+        later.next().map(|(deadline_ms, _)| ClusterTime(*deadline_ms))
     }
 
     /// The token that ended first, if one has ended by now.

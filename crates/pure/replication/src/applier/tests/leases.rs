@@ -5,7 +5,6 @@ use state::command::{LeaseRevoke, RaiseLevel};
 
 use super::*;
 use crate::applier_timer::APPLIER_TURN_INTERVAL_MS;
-use crate::limits::LEASE_RENEWAL_INTERVAL_MS;
 
 #[test]
 fn a_keep_alive_is_answered_when_its_renewal_has_been_applied() {
@@ -126,33 +125,48 @@ fn with_a_token_the_log_learns_the_time_so_that_a_restart_does_not_prolong_it() 
     world.inbox.push_back(ApplierInput::Apply(vec![issued]));
     world.turn();
     assert_eq!(world.reply(5), Some(Ok(())));
-    world.now += LEASE_TIME_MARK_MS;
+    world.now += LEASE_TIME_MARK_MS_MAX;
     world.turn();
     assert_eq!(world.outputs.proposed.len(), 1);
 }
 
+/// The pauses between the next entries of an idle leader.
+fn idle_intervals_ms<const COUNT: usize>(world: &mut World) -> [u64; COUNT] {
+    [(); COUNT].map(|()| {
+        let begun = world.now;
+        while world.outputs.proposed.is_empty() && world.now - begun <= LEASE_TIME_MARK_MS_MAX {
+            world.now += 100;
+            world.turn();
+        }
+
+        world.turn();
+        assert_eq!(world.outputs.proposed.len(), 1, "one is on its way");
+        world.apply_own();
+        world.now - begun
+    })
+}
+
 #[test]
-fn with_a_lease_the_log_learns_the_time_however_idle_the_member() {
+fn a_new_leader_logs_the_time_at_half_the_age_of_its_term() {
     let mut world = World::new().leads();
-    world.now = 2 * LEASE_TIME_MARK_MS;
+    world.apply(&[(1, grant(7, 3600))]);
+
+    let doubling = [200, 200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 51_200, 60_000, 60_000];
+    assert_eq!(idle_intervals_ms(&mut world), doubling);
+}
+
+#[test]
+fn an_idle_leader_logs_the_time_halfway_to_the_first_deadline() {
+    let mut world = World::new().leads();
+    world.now = 10 * LEASE_TIME_MARK_MS_MAX;
     world.turn();
     assert_eq!(world.outputs.proposed, [], "without a lease nobody asks for the time");
-    world.apply(&[(1, grant(7, 600))]);
 
-    world.now += LEASE_TIME_MARK_MS - 1;
-    world.turn();
-    assert_eq!(world.outputs.proposed, [], "the log has heard it lately");
-    world.now += 1;
-    world.turn();
-    world.turn();
-    assert_eq!(world.outputs.proposed.len(), 1, "one is on its way");
-    world.apply_own();
-    assert_eq!(world.applier.state().time(), ClusterTime(world.now));
-    world.turn();
-    assert_eq!(world.outputs.proposed, []);
+    world.apply(&[(1, grant(7, 3600)), (2, grant(8, 16))]);
+    assert_eq!(idle_intervals_ms(&mut world), [8000, 4000, 2000, 1000]);
 
     world.status(false);
-    world.now += 2 * LEASE_TIME_MARK_MS;
+    world.now += 2 * LEASE_TIME_MARK_MS_MAX;
     world.turn();
     assert_eq!(world.outputs.proposed, [], "it is the leader's clock that counts");
 }
@@ -180,7 +194,9 @@ fn leaders_that_change_each_second_do_not_stop_the_time_of_leases() {
         for _ in 0..4 {
             world.now += 250;
             world.turn();
-            world.apply_own();
+            if !world.outputs.proposed.is_empty() {
+                world.apply_own();
+            }
         }
     }
     assert!(world.applier.state().time() >= ClusterTime(10_000));
@@ -202,15 +218,26 @@ fn with_a_window() -> World {
 }
 
 #[test]
-fn a_client_that_renews_after_half_the_ttl_never_waits_for_the_log_of_an_idle_cluster() {
+fn a_lone_renewal_waits_for_one_entry_and_nothing_else_is_logged() {
     let mut world = with_a_window();
-    for request in 10..15 {
-        for _ in 0..30_000 / APPLIER_TURN_INTERVAL_MS {
-            // A commit takes a whole turn.
-            world.now += APPLIER_TURN_INTERVAL_MS;
-            if world.outputs.proposed.is_empty() { world.turn() } else { world.apply_own() }
+    while world.now < 100_000 {
+        world.now += 1000;
+        world.ask(9, Query::KeepAlive(LeaseId(7)));
+        if !world.outputs.proposed.is_empty() {
+            world.apply_own();
         }
+    }
+
+    for request in 10..15 {
+        for _ in 0..20_000 / APPLIER_TURN_INTERVAL_MS {
+            world.now += APPLIER_TURN_INTERVAL_MS;
+            world.turn();
+        }
+        assert_eq!(world.outputs.proposed, []);
+
         world.ask(request, Query::KeepAlive(LeaseId(7)));
+        assert_eq!(world.answer(request), None);
+        world.apply_own();
         assert_eq!(world.answer(request), Some(&QueryReply::KeepAlive(Some(60))));
     }
 }
@@ -222,8 +249,6 @@ fn the_first_keep_alive_after_a_suspension_waits_for_the_log() {
     world.inbox.push_back(ApplierInput::Resumed);
     world.ask(6, Query::KeepAlive(LeaseId(7)));
     assert_eq!(world.answer(6), None);
-    world.now += LEASE_RENEWAL_INTERVAL_MS;
-    world.turn();
     world.apply_own();
     assert_eq!(world.answer(6), Some(&QueryReply::KeepAlive(Some(60))));
 }

@@ -31,7 +31,8 @@ impl KeyspaceApi {
         Box::pin(async move {
             loop {
                 // Clients list the alarms after this error. A member without a vote raises none.
-                let has_alarm = self.store.inspect_cluster(|it| it.tables.alarms.iter().any(is_no_space));
+                let has_alarm =
+                    self.store.inspect_cluster(|it| it.tables.alarms.iter().any(is_no_space));
                 match self.shared.admission.room_for_data() {
                     MemoryRoom::Enough => return Ok(()),
                     MemoryRoom::Full if has_alarm || self.store.is_standby() => {
