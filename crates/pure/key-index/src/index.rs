@@ -80,6 +80,10 @@ pub use retired::UnusedTrees;
 use tree::Tree;
 pub use view::{HistoryHold, IndexReader, IndexView, ScanEnd, ViewError};
 
+/// What a sweep replaces counts so many times for the size of the ring. The ring keeps none of it
+/// if the sweep ends before the next write, and a member that catches up must not need much more.
+const SWEPT_BYTES_WEIGHT: u64 = 8;
+
 /// What a liveness change takes besides its key.
 const LIVENESS_CHANGE_BYTES: usize = 80;
 
@@ -321,13 +325,18 @@ impl KeyIndex {
         }
 
         let lowest_read = self.published.lowest_read().expect("the store is compacted");
-        if !self.tree.is_packed {
-            return self.sweep_plain(compacted, lowest_read, limit);
-        }
+        let replaced_before = self.tree.bytes.replaced;
+        let sweep = if self.tree.is_packed {
+            let KeyIndex { packed_garbage, tree, edits, .. } = self;
+            let sweep = packed_garbage.sweep(tree, compacted, lowest_read, limit, edits);
+            self.changed |= self.edits > 0;
+            sweep
+        } else {
+            self.sweep_plain(compacted, lowest_read, limit)
+        };
 
-        let KeyIndex { packed_garbage, tree, edits, .. } = self;
-        let sweep = packed_garbage.sweep(tree, compacted, lowest_read, limit, edits);
-        self.changed |= self.edits > 0;
+        let replaced = &mut self.tree.bytes.replaced;
+        *replaced = replaced_before + (*replaced - replaced_before) * SWEPT_BYTES_WEIGHT;
         sweep
     }
 
@@ -439,6 +448,8 @@ impl KeyIndex {
     fn remove_deleted_key(&mut self, tombstone: &Record) {
         if self.tree.find(tombstone.key()).is_some_and(|entry| entry.ends_with(tombstone)) {
             self.tree.remove(tombstone.key());
+            // The trees in the ring still have it.
+            self.tree.bytes.replaced += tombstone.wire_bytes();
             self.changed = true;
         }
     }

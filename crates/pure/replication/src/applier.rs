@@ -66,8 +66,9 @@ pub trait ApplierOutputs {
     /// history.
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput);
 
-    /// A part of a long turn has ended. Its outputs need not wait for the others.
-    fn flush(&mut self) {}
+    /// A part of a long turn has ended. Its outputs need not wait for the others. If the next entry
+    /// is a large deletion, it has `next_changes`.
+    fn flush(&mut self, _state: &State, _next_changes: u64) {}
 }
 
 /// The machine that owns the data, see the module.
@@ -263,10 +264,11 @@ impl Applier {
         turn: &mut Turn,
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
-        if self.pace.prepays(&self.state, &entry) || self.pace.is_turn_full(&self.state) {
+        let deletion_changes = self.pace.prepays(&self.state, &entry);
+        if deletion_changes.is_some() || self.pace.is_turn_full(&self.state) {
             self.end_part(now, turn, outputs)?;
             drop(self.state.take_unused_trees());
-            outputs.flush();
+            outputs.flush(&self.state, deletion_changes.unwrap_or(0));
         }
 
         turn.applied = Some(entry.index);

@@ -34,16 +34,16 @@ impl Pace {
         Pace { published_changes: state.totals().written_changes, owed_changes: 0 }
     }
 
-    /// Whether to publish and sweep before `entry`, because it deletes more than a turn holds. The
-    /// member that admitted it had the memory of the garbage to spare.
-    pub(crate) fn prepays(&mut self, state: &State, entry: &CommittedEntry) -> bool {
+    /// The changes of `entry` if it deletes more than a turn holds. Then the applier publishes and
+    /// sweeps first: the member that admitted it had the memory of the garbage to spare.
+    pub(crate) fn prepays(&mut self, state: &State, entry: &CommittedEntry) -> Option<u64> {
         let count =
             if state.has_garbage() { apply_memory::deletion_changes(state, entry) } else { 0 };
         let is_large = count >= state.bounds().turn_changes;
         if is_large {
             self.owed_changes = self.owed_changes.saturating_add(REMOVED_PER_CHANGE * count);
         }
-        is_large
+        is_large.then_some(count)
     }
 
     /// Whether to publish before the next entry.

@@ -26,7 +26,7 @@ use state::members::Member;
 use state::memory_room::MemoryRoom;
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
-use state::{ClusterTime, KeyspaceId, LogIndex, MemberId};
+use state::{ClusterTime, KeyspaceId, LogIndex, MemberId, State};
 use telemetry::metrics::applied::ApplyTimes;
 use telemetry::metrics::data::signed;
 use telemetry::metrics::{Counted, METRICS};
@@ -527,8 +527,12 @@ impl ApplierOutputs for Outputs {
         self.streams.mark_lagging(stream, input, self.pending.batcher());
     }
 
-    fn flush(&mut self) {
+    fn flush(&mut self, state: &State, next_changes: u64) {
         self.pending.send_replies();
         self.pressure.relieve(Instant::now(), u64::MAX);
+
+        if self.pressure.needs_kept_memory(self.state_saver.kept_changes(state), next_changes) {
+            self.state_saver.wait();
+        }
     }
 }

@@ -21,6 +21,8 @@ use crate::handle::MemberHandle;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The quota and the memory are short when less than one of so many parts is free.
 const SHORT_PARTS: u64 = 4;
+/// The most memory that one [change](state::Totals) takes with the memory engine.
+const CHANGE_BYTES: u64 = 256;
 /// The disk is short with less room than this.
 const DISK_SHORT_BYTES: u64 = 1 << 30;
 /// That is urgent with less than this: RocksDB needs time and room to free what a hold has kept.
@@ -166,6 +168,14 @@ impl Pressure {
 
     pub(super) fn is_memory_short(&self) -> bool {
         self.admission.free_memory_bytes() < self.admission.shares().reserve
+    }
+
+    /// Whether the next entry needs the memory of removed changes that a view keeps. The member
+    /// that has admitted it had freed them.
+    pub(super) fn needs_kept_memory(&self, kept_changes: u64, next_changes: u64) -> bool {
+        self.reader.keeps_values_resident()
+            && kept_changes * CHANGE_BYTES > self.admission.shares().reserve / SHORT_PARTS
+            && next_changes * CHANGE_BYTES >= self.admission.free_memory_bytes()
     }
 
     fn of_memory(&self) -> Option<Shortage> {

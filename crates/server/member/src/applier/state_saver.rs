@@ -240,6 +240,7 @@ struct RunningJob {
 struct BegunSave {
     usage: DiskUsage,
     unsaved: Unsaved,
+    removed_changes: u64,
 }
 
 /// The size of the data at the last successful save, and of the log since then.
@@ -317,6 +318,19 @@ impl StateSaver {
         } else {
             // The other side may have gone.
             let _ = reply.send(false);
+        }
+    }
+
+    /// The most removed changes that a running save keeps.
+    pub(crate) fn kept_changes(&self, state: &State) -> u64 {
+        let save = self.running.as_ref().and_then(|job| job.save);
+        save.map_or(0, |it| state.totals().removed_changes.saturating_sub(it.removed_changes))
+    }
+
+    /// Blocks until a running save has let go of its state. Its report follows as usual.
+    pub(crate) fn wait(&self) {
+        while self.running.as_ref().is_some_and(|job| !job.thread.is_finished()) {
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 
@@ -458,7 +472,11 @@ impl StateSaver {
     fn begin_save(&mut self, state: &State) {
         let requests = std::mem::take(&mut self.requests);
         let is_rewrite = std::mem::take(&mut self.is_rewrite);
-        let save = BegunSave { usage: self.usage(state, false), unsaved: self.unsaved() };
+        let save = BegunSave {
+            usage: self.usage(state, false),
+            unsaved: self.unsaved(),
+            removed_changes: state.totals().removed_changes,
+        };
         self.saved_bytes = state.reader().published().size.in_use_bytes;
         (self.log_bytes, self.failed) = (0, None);
         let (index, term) = (state.applied(), state.applied_term());
