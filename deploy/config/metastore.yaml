@@ -75,7 +75,7 @@
 # Idle time after which a client is pinged. 0s disables pings.
 #grpc-keepalive-interval: "2h0m0s"
 
-# Time to wait for the response to a ping before the connection is closed. 0s disables pings.
+# Time after a ping before the connection of a silent client is closed. 0s disables pings.
 #grpc-keepalive-timeout: "20s"
 
 # Let several processes listen on one port.

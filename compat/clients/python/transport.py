@@ -9,6 +9,7 @@ server, and waits for a line on standard input.
 import collections
 import contextlib
 import http.client
+import queue
 import socket
 import struct
 import subprocess
@@ -332,6 +333,17 @@ def stops(address):
 
 def old_connections(address):
     writes_during(address, lambda count_writes: wait_for_writes(count_writes, 6000))
+
+    # A stream stays on its connection, which drains for as long.
+    leases = pb.LeaseStub(connect(address))
+    lease = leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60)).ID
+    requests = queue.SimpleQueue()
+    responses = leases.LeaseKeepAlive(iter(requests.get, None), timeout=PATIENCE_SECONDS)
+    for _ in range(2000):
+        requests.put(pb.LeaseKeepAliveRequest(ID=lease))
+        assert next(responses).TTL == 60
+        time.sleep(0.001)
+    requests.put(None)
 
 
 SCENES = [targets, errors, keep_alives, slow_reader, broken_off, stops, old_connections]

@@ -75,7 +75,7 @@ const MEMBER: &[Flag] = &[
     works("max-concurrent-streams", Uint32, "4294967295", "Maximum number of open streams per client connection. 0 means no limit."),
     works("grpc-keepalive-min-time", Duration, "0s", "Minimum time between two pings of a client that receives no data. The member closes the connection at the third ping that comes too early. 0s means no limit."),
     works("grpc-keepalive-interval", Duration, "2h", "Idle time after which a client is pinged. 0s disables pings."),
-    works("grpc-keepalive-timeout", Duration, "20s", "Time to wait for the response to a ping before the connection is closed. 0s disables pings."),
+    works("grpc-keepalive-timeout", Duration, "20s", "Time after a ping before the connection of a silent client is closed. 0s disables pings."),
     works("socket-reuse-port", Bool, "false", "Let several processes listen on one port."),
     met("socket-reuse-address", Bool, "false", "Bind a port whose last connections are still closing. Always on."),
     works("raft-read-timeout", Duration, "4s", "Time without a sign of life after which a connection from another member is closed, at least 4s."),

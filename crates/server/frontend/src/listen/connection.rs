@@ -286,7 +286,7 @@ impl Server {
             biased;
             () = closed => {}
             () = socket.run(served) => {}
-            () = until_silent(&socket, self.protocols.silence_max.filter(|_| is_http2)) => {
+            () = until_silent(&socket, self.protocols.ping_times.filter(|_| is_http2)) => {
                 tracing::debug!(%address, "closing a connection that does not respond to pings");
             }
         }

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The HTTP/2 library ignores the request 5, as it should. But it takes the window update for one
-//! of a stream that has never begun, and drops the response to 3. gRPC's C core sends such an update
-//! with each call. So that frame gets a type that the library ignores.
+//! of a stream that has never begun, and drops the response to 3. gRPC's C core sends such an
+//! update with each call. So that frame gets a type that the library ignores.
 
 use super::frames::{ACK, FrameHead, PING, WINDOW_UPDATE};
 
@@ -77,17 +77,25 @@ async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
 
     let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
     let sent = connection(WINDOW_UPDATE);
-    for piece_bytes in 1..=sent.len() {
+    for (piece_bytes, room) in (1..=sent.len()).flat_map(|it| (1..=12).map(move |room| (it, room)))
+    {
         let (mut client, socket) = tokio::io::duplex(piece_bytes);
         let opened = OpenedSocket { first_bytes: bytes::BytesMut::new(), socket };
         let mut socket = ClientSocket::new(opened, MemoryBudget::default(), &limits);
 
-        let mut read = Vec::with_capacity(1 << 10);
+        let mut read = Vec::new();
+        let read_all = async {
+            let mut buffer = vec![0; if room == 12 { sent.len() } else { room }];
+            while let count @ 1.. = socket.read(&mut buffer).await? {
+                read.extend_from_slice(&buffer[..count]);
+            }
+            std::io::Result::Ok(())
+        };
         let write = async {
             client.write_all(&sent).await?;
             client.shutdown().await
         };
-        tokio::try_join!(write, socket.read_to_end(&mut read)).expect("it is in memory");
-        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes}");
+        tokio::try_join!(write, read_all).expect("it is in memory");
+        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes} and {room}");
     }
 }

@@ -25,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until};
 
 use super::age::wait_until;
+use super::socket::PingTimes;
 use super::{ListenSettings, request_headers};
 
 /// The bytes that a client may send on a stream, and on a connection, before the server has read them. Requests are read as they
@@ -55,8 +56,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 pub(super) struct Protocols {
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
-    /// How long a client of HTTP/2 may send nothing, although it gets a ping.
-    pub(super) silence_max: Option<Duration>,
+    pub(super) ping_times: Option<PingTimes>,
 }
 
 /// When a connection stops taking requests.
@@ -92,9 +92,10 @@ impl Protocols {
             // gRPC has no use for it.
             .auto_date_header(false);
 
-        let interval = settings.keepalive_interval;
-        let silence_max = interval.map(|it| it.saturating_add(settings.keepalive_timeout));
-        Protocols { http1, http2, silence_max }
+        let timeout = settings.keepalive_timeout;
+        let ping_times =
+            settings.keepalive_interval.map(|interval| PingTimes { interval, timeout });
+        Protocols { http1, http2, ping_times }
     }
 
     pub(super) async fn serve_http2<S, F, B>(

@@ -52,7 +52,8 @@ impl Body for ResponseBody {
                 Poll::Ready(frame).map_err(|never| match never {})
             }
             ResponseBody::Http(body) => {
-                // Other requests share the connection. After the error, the body is not polled again.
+                // Other requests share the connection. After the error, the body is not polled
+                // again.
                 let poll = AssertUnwindSafe(|| Pin::new(body).poll_frame(context));
                 let failed = |_| Poll::Ready(Some(Err(axum::Error::new("the body has panicked"))));
                 catch_unwind(poll).unwrap_or_else(failed)

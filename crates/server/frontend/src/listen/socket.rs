@@ -46,6 +46,8 @@ pub(super) struct ClientSocket<S> {
     first_bytes: BytesMut,
     /// So many of them begin the head of a frame, which the library gets only with its end.
     withheld_bytes: usize,
+    /// Checked already, but the library has had no room for them.
+    checked_bytes: BytesMut,
     last_read: Instant,
     /// `None` once the client is known to send `host:port`.
     authorities: Option<Frames>,
@@ -72,6 +74,7 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
             socket: opened.socket,
             first_bytes: opened.first_bytes,
             withheld_bytes: 0,
+            checked_bytes: BytesMut::new(),
             last_read: Instant::now(),
             authorities: Some(Frames::default()),
             frames: UselessFrames::default(),
@@ -151,6 +154,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.checked_bytes.is_empty() {
+            if buffer.remaining() >= FRAME_HEAD_BYTES {
+                return self.poll_checked(context, buffer);
+            }
+
+            // A withheld head must become whole, however little room the library has.
+            let mut head = [0; FRAME_HEAD_BYTES];
+            let mut head = ReadBuf::new(&mut head);
+            ready!(self.poll_checked(context, &mut head))?;
+            self.checked_bytes.extend_from_slice(head.filled());
+        }
+
+        let taken = self.checked_bytes.len().min(buffer.remaining());
+        buffer.put_slice(&self.checked_bytes[..taken]);
+        self.checked_bytes.advance(taken);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
+    /// `buffer` must have room for the head of a frame.
+    fn poll_checked(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if let Some(pause) = &mut self.pause {
             ready!(pause.as_mut().poll(context));
             self.pause = None;
@@ -225,20 +254,32 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
     }
 }
 
-/// Waits until the client has sent nothing for so long.
+/// When an idle client gets a ping, and how long it may stay silent after that.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PingTimes {
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+}
+
+/// Waits until the client has sent nothing in both times.
 pub(super) async fn until_silent<S: AsyncRead + Unpin>(
     socket: &CoalescingWriter<ClientSocket<S>>,
-    silence_max: Option<Duration>,
+    times: Option<PingTimes>,
 ) {
-    let Some(silence_max) = silence_max else { return pending().await };
+    let Some(PingTimes { interval, timeout }) = times else { return pending().await };
+    let last_sign_of_life =
+        || poll_fn(|context| Poll::Ready(socket.with_socket(|it| it.last_sign_of_life(context))));
 
-    let mut left = silence_max;
-    while !left.is_zero() {
-        Box::pin(sleep(left)).await;
-        let last = poll_fn(|context| {
-            Poll::Ready(socket.with_socket(|socket| socket.last_sign_of_life(context)))
-        });
-        left = silence_max.saturating_sub(last.await.elapsed());
+    let mut last = socket.with_socket(|it| it.last_read);
+    loop {
+        // After a pause of this process, the ping is as late as the end of the first sleep.
+        let mut pauses = [interval.saturating_sub(last.elapsed()), timeout].into_iter();
+        let before = last;
+        while last == before {
+            let Some(pause) = pauses.next() else { return };
+            Box::pin(sleep(pause)).await;
+            last = last_sign_of_life().await;
+        }
     }
 }
 
@@ -259,12 +300,26 @@ async fn any_byte_is_a_sign_of_life_even_if_the_library_does_not_read() {
             sleep(Duration::from_millis(3500)).await;
         }
     };
-    tokio::join!(send, until_silent(&socket, Some(Duration::from_secs(4))));
-    assert_eq!(begun.elapsed().as_secs(), 12);
+    let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(1) };
+    tokio::join!(send, until_silent(&socket, Some(times)));
+    assert_eq!(begun.elapsed().as_secs(), 14);
 
     let mut read = [0; 3];
     socket.read_exact(&mut read).await.expect("they have arrived");
     assert_eq!(&read, b"abc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_gets_the_whole_timeout_after_a_pause_of_the_member() {
+    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
+    let (_client, socket) = tokio::io::duplex(100);
+    let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
+    let socket = CoalescingWriter::new(ClientSocket::new(opened, MemoryBudget::default(), &limits));
+
+    let begun = Instant::now();
+    let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(2) };
+    tokio::join!(until_silent(&socket, Some(times)), tokio::time::advance(Duration::from_secs(7)));
+    assert_eq!(begun.elapsed().as_secs(), 9);
 }
 
 #[tokio::test(start_paused = true)]
