@@ -112,14 +112,21 @@ impl Admission {
     /// Takes the shares of a new limit. [`Admission::set_memory`] resizes the other budgets.
     pub fn set_shares(&self, shares: Shares) {
         self.liveness.set_max(shares.liveness);
-        self.peers.set_max(shares.peers);
         self.shares.send_replace(shares);
     }
 
     /// Takes a sample of the memory, and resizes the budgets to what is left.
     pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
         let Shares {
-            requests, requests_max, streams, lists, unread_max, commands, reserve, ..
+            requests,
+            requests_max,
+            streams,
+            lists,
+            unread_max,
+            commands,
+            peers,
+            reserve,
+            ..
         } = self.shares();
         let free_bytes = unused_bytes.saturating_sub(reserve);
         let response_bytes = (free_bytes / 3 * 2).max(unused_bytes.min(reserve) / 3);
@@ -142,9 +149,11 @@ impl Admission {
             budget.set_max(size.max(kept).max(least));
         }
 
-        // Commands stay after their clients have gone.
+        // These queues would not fit into the reserve.
         let free = unused_bytes.saturating_sub(reserve / 2) / FREE_MEMORY_PARTS;
-        self.commands.all.set_max(free.clamp(commands / SHARE_DIVISOR_MAX, commands));
+        for (budget, share) in [(&self.commands.all, commands), (&self.peers, peers)] {
+            budget.set_max(free.clamp(share / SHARE_DIVISOR_MAX, share));
+        }
     }
 
     /// Closes the connections of clients that have stopped reading, if others need their memory.

@@ -42,10 +42,12 @@ pub struct Shares {
     pub unread_max: u64,
     /// Commands that are not committed, also after their clients have gone.
     pub commands: u64,
-    /// Messages of other members that wait for the consensus or the applier. So many bytes of
-    /// entries may also wait for the disk or the applier. Both fit into the reserve, because a
-    /// member that catches up may end with all other memory full.
+    /// Messages to another member, and those of others that wait for the consensus or the applier.
+    /// Commands that are forwarded must fit, because nobody sends them again.
     pub peers: u64,
+    /// Entries that wait for the disk or the applier. They fit into the reserve, because a member
+    /// that catches up may end with all other memory full.
+    pub backlog: u64,
     /// Events that wait for watch streams.
     pub watch_events: u64,
     /// The number of connections that fit into their part.
@@ -89,7 +91,8 @@ impl Shares {
             lists: or(flags.unread, part(2, 512)),
             unread_max: or(flags.unread, u64::MAX),
             commands: part(3, 256),
-            peers: part(1, 1024) / 2,
+            peers: part(3, 512),
+            backlog: part(1, 512) / 2,
             watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),
             connections: usize::try_from(bytes / PARTS * 6 / CONNECTION_BYTES)
                 .unwrap_or(usize::MAX),
@@ -129,6 +132,14 @@ mod tests {
         let one = |flag| of(1 << 30, &[flag]).connection_requests / MIB;
         assert_eq!(one("--max-in-flight-bytes-per-connection=33554432"), 32);
         assert_eq!(one("--max-in-flight-bytes-per-connection=1"), 11);
+    }
+
+    #[test]
+    fn all_commands_that_a_member_accepts_fit_into_its_queue_for_the_leader() {
+        for limit in [96 * MIB, 256 * MIB, 8 << 30, 1 << 40] {
+            let shares = of(limit, &[]);
+            assert!(shares.commands <= shares.peers, "{shares:?}");
+        }
     }
 
     #[test]

@@ -94,10 +94,14 @@ impl Members {
     }
 
     pub(super) async fn wait_until_ready(&mut self) -> Result<()> {
+        self.wait_until_ready_within(PATIENCE).await
+    }
+
+    pub(super) async fn wait_until_ready_within(&mut self, patience: Duration) -> Result<()> {
         let started = Instant::now();
         while !self.processes.iter().all(|process| process.log().contains(READY)) {
             self.sample()?;
-            ensure!(started.elapsed() < PATIENCE, "a member is not ready after {PATIENCE:?}");
+            ensure!(started.elapsed() < patience, "a member is not ready after {patience:?}");
             sleep(SAMPLE_INTERVAL).await;
         }
         Ok(())

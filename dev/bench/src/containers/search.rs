@@ -31,6 +31,8 @@ use store::Store;
 
 /// How long a client retries a refused request.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A member may return to ten million changes, on a busy machine.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(600);
 /// A member follows a new limit within this time.
 const NEW_LIMIT_DELAY: Duration = Duration::from_secs(2);
 /// A lowered limit is this far above the anonymous memory: the kernel needs some for the process.
@@ -158,7 +160,7 @@ impl Search<'_> {
 
     async fn start(&mut self, member: usize) -> Result<()> {
         self.members.start(member)?;
-        self.members.wait_until_ready().await?;
+        self.members.wait_until_ready_within(CATCH_UP_TIME_MAX).await?;
 
         // A linearizable read waits until the member has caught up.
         self.store.through = member;

@@ -402,7 +402,7 @@ pub(super) fn consensus_config(config: &Config, data_dir: &DataDir) -> Result<co
     consensus.follower_log_bytes_max = config.log.follower_log_bytes_max;
     consensus.kept_log_bytes = config.log.kept_bytes;
 
-    consensus.fit_queues(admission::Shares::new(&config.limits).peers);
+    consensus.fit_queues(admission::Shares::new(&config.limits).backlog);
 
     if let Some(timeout) = config.raft.request {
         // A command must not be dropped while its client waits.
