@@ -80,6 +80,8 @@ pub struct Applier {
     tenants: Tenants,
     /// When a command was last proposed only to log the time.
     time_proposed: ClusterTime,
+    /// [`RaftStatus::returned_members`] when the time was last checked.
+    returned_members: u64,
     /// [`State::first_deadline`] after this entry.
     first_deadline: Option<(LogIndex, Option<ClusterTime>)>,
     member: MemberId,
@@ -157,6 +159,7 @@ impl Applier {
             lessor: Lessor::default(),
             tenants: Tenants::default(),
             time_proposed: ClusterTime::default(),
+            returned_members: 0,
             first_deadline: None,
             member,
             status: RaftStatus::default(),

@@ -393,6 +393,8 @@ pub struct RaftStatus {
     pub sole_member: bool,
     /// The last entry known to be committed.
     pub committed: LogIndex,
+    /// How often a silent member has responded to this one again, while it was the leader.
+    pub returned_members: u64,
 }
 
 /// The number of a log segment: ascending, never used twice by a member.

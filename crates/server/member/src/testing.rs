@@ -66,6 +66,7 @@ impl TestMember {
             leader: Some(MEMBER),
             is_leader: true,
             sole_member: true,
+            returned_members: 0,
             committed: LogIndex(0),
         });
         // The core thread of the member tells its own status, and not this one.

@@ -116,6 +116,8 @@ impl Applier {
         let Some(leads_for_ms) = self.lessor.leads_for_ms(now) else { return false };
         let newest = self.state.time().max(self.time_proposed);
         let idle_ms = now.0.saturating_sub(newest.0);
+        let returned = self.status.returned_members;
+        let has_returned = std::mem::replace(&mut self.returned_members, returned) != returned;
         if idle_ms < LEASE_TIME_MARK_MS_FIRST {
             return false;
         }
@@ -127,7 +129,8 @@ impl Applier {
             *self.first_deadline.get_or_insert_with(|| (applied, self.state.first_deadline()));
         let Some(deadline) = deadline else { return false };
 
-        let halfway_ms = deadline.0.saturating_sub(newest.0) / 2;
+        // A member that was away has not counted the time since the last entry, and may be elected.
+        let halfway_ms = if has_returned { 0 } else { deadline.0.saturating_sub(newest.0) / 2 };
         let interval_ms = halfway_ms.clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS_MAX);
         // A member that is elected right after its start loses this time, and restarts come in
         // series. So a new leader logs it more often.

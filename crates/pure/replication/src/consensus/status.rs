@@ -20,6 +20,7 @@ impl Consensus {
             is_leader,
             sole_member: self.membership.is_sole_member_at(self.apply_queue.applied()),
             committed: LogIndex(raft.raft_log.committed),
+            returned_members: self.liveness.returned_members(),
         }
     }
 

@@ -156,6 +156,18 @@ fn a_new_leader_logs_the_time_at_half_the_age_of_its_term() {
 }
 
 #[test]
+fn the_time_is_logged_once_for_a_member_that_returns() {
+    let mut world = World::new().leads();
+    world.now = 10 * LEASE_TIME_MARK_MS_MAX;
+    world.apply(&[(1, grant(7, 3600))]);
+
+    world.now += 30_000;
+    let status = RaftStatus { returned_members: 1, ..world.applier.status };
+    world.inbox.push_back(ApplierInput::RaftStatus(status));
+    assert_eq!(idle_intervals_ms(&mut world), [100, 60_000]);
+}
+
+#[test]
 fn an_idle_leader_logs_the_time_halfway_to_the_first_deadline() {
     let mut world = World::new().leads();
     world.now = 10 * LEASE_TIME_MARK_MS_MAX;

@@ -30,6 +30,7 @@ pub(crate) struct Liveness {
     /// The members that have responded within an election timeout, and have not lost their connection since.
     last_responses: BTreeMap<MemberId, Response>,
     response_count: u64,
+    returned_members: u64,
     /// The same for fenced members, with the age of their response in ticks.
     fenced_responses: BTreeMap<MemberId, usize>,
     /// The ticks for which each member has not responded to this leader. A follower's next tick empties it.
@@ -56,6 +57,7 @@ impl Liveness {
             election_ticks,
             last_responses: BTreeMap::new(),
             response_count: 0,
+            returned_members: 0,
             fenced_responses: BTreeMap::new(),
             silent_ticks: BTreeMap::new(),
             leaderless_ticks: None,
@@ -95,10 +97,17 @@ impl Liveness {
         if matches!(kind, MsgAppendResponse | MsgHeartbeatResponse | MsgRequestVoteResponse)
             || mutants::is(Mutant::RequestCountsAsResponse)
         {
+            self.returned_members +=
+                u64::from(self.is_established_leader() && !self.is_alive(from));
             self.response_count += 1;
             self.last_responses
                 .insert(from, Response { number: self.response_count, age_ticks: 0 });
         }
+    }
+
+    /// See [`RaftStatus::returned_members`](crate::messages::RaftStatus::returned_members).
+    pub(crate) fn returned_members(&self) -> u64 {
+        self.returned_members
     }
 
     /// Whether a member has responded within an election timeout.

@@ -47,7 +47,8 @@ impl Flow {
         }
     }
 
-    /// Ends a probe whose entries were lost. Raft would wait for the acknowledgement of a new entry.
+    /// Ends a probe whose entries were lost. Raft would wait for the acknowledgement of a new
+    /// entry.
     pub(crate) fn acknowledged(&mut self, raft: &mut Raft<RaftStorage>, from: u64, index: u64) {
         let sent = self.of(raft, from);
         if !sent.is_repeated || sent.probed != Some(index) {
