@@ -131,7 +131,7 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         Key::Region | Key::DefaultRegion if !is_name(value) => {
             bail!("it is not a region such as {DEFAULT_REGION}")
         }
-        Key::Client(ClientConfigKey::ProxyUrl) if Proxy::parse(value).is_none() => {
+        Key::Client(ClientConfigKey::ProxyUrl) if !is_proxy(value) => {
             bail!("it is not a proxy such as http://proxy.example.com:3128")
         }
         Key::VirtualHostedStyleRequest
@@ -145,6 +145,11 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         _ if value.contains(char::is_control) => bail!("it has a line break or a tab inside"),
         _ => Ok(()),
     }
+}
+
+fn is_proxy(value: &str) -> bool {
+    let has_lost_slash = value.contains(":/") && !value.contains("://");
+    !has_lost_slash && Proxy::parse(value).is_some_and(|proxy| is_endpoint(&proxy.url.to_string()))
 }
 
 fn is_endpoint(value: &str) -> bool {
@@ -199,6 +204,8 @@ mod tests {
             ("AWS_ENDPOINT_URL", "http://store:99999"),
             ("AWS_ENDPOINT", "http://store:9000/?a=b"),
             ("AWS_PROXY_URL", "socks5://gate:1080"),
+            ("AWS_PROXY_URL", "http://gate:99999"),
+            ("AWS_PROXY_URL", "http:/gate:3128"),
             ("AWS_ALLOW_HTTP", "maybe"),
             ("AWS_REGION", "eu west"),
             ("AWS_SESSION_TOKEN", "first\nsecond"),
