@@ -129,6 +129,8 @@ tests:
       - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="unary", grpc_method="Range", le="+Inf"}', values: "0+100x20" }
       - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="unary", grpc_method="Put", le="0.005"}', values: "0+100x20" }
       - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="unary", grpc_method="Put", le="+Inf"}', values: "0+100x20" }
+      - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="unary", grpc_method="Lock", le="10"}', values: 0x20 }
+      - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="unary", grpc_method="Lock", le="+Inf"}', values: "0+100x20" }
       - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="bidi_stream", grpc_method="Watch", le="10"}', values: 0x20 }
       - { series: 'grpc_server_handling_seconds_bucket{job="metastore", instance="m1", grpc_type="bidi_stream", grpc_method="Watch", le="+Inf"}', values: "0+100x20" }
     alert_rule_test:
