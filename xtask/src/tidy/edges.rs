@@ -39,6 +39,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("migrate", &["ctl-core"], &[]),
     ("shadow", &["migrate"], &[]),
     ("ctl", &["plans", "shadow", "static-link", "workload"], &["testkit"]),
+    ("setup", &["conventions"], &[]),
     ("config", &["conventions", "state"], &[]),
     (
         "telemetry",
@@ -55,7 +56,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("backup", &["key-tools", "api"], &[]),
     (
         "metastore",
-        &["backup", "console", "ctl", "free-pages", "frontend", "git-commit"],
+        &["backup", "console", "ctl", "free-pages", "frontend", "git-commit", "setup"],
         &["testkit"],
     ),
     // For development.
@@ -124,6 +125,7 @@ const SERVER: &[&str] = &[
     "metastore",
     "migrate",
     "peer-dial",
+    "setup",
     "shadow",
     "storage",
     "telemetry",

@@ -13,6 +13,7 @@
 //!   metastore preflight      Print  stdout with the verdict, code 0, or 1 after an objection
 //!   metastore snapshot …     Backup with the words of the command
 //!   metastore check …        Offline with the words of the command
+//!   metastore setup …        Setup with the words after it
 //!   metastore ctl get a      Ctl  with all words: see the crate `ctl`
 //!   metastore migrate …      Ctl  the same, as for `shadow`
 //! ```
@@ -40,6 +41,8 @@ pub enum Outcome {
     Offline(Vec<String>),
     /// A command of `metastorectl`, after the name of the program.
     Ctl(Vec<OsString>),
+    /// See [`setup`].
+    Setup(Vec<OsString>),
     /// The version, which `main` prints because only the binary knows its commit.
     Version(Program),
     Print {
@@ -83,6 +86,9 @@ pub fn decide(
     let mut words = words.peekable();
     if words.next_if(|word| word == "ctl").is_some() {
         return Outcome::Ctl(["metastore ctl".into()].into_iter().chain(words).collect());
+    }
+    if words.next_if(|word| !is_etcdutl && word == "setup").is_some() {
+        return Outcome::Setup(words.collect());
     }
     let is_tool = |word: &OsString| !is_etcdutl && (word == "migrate" || word == "shadow");
     if words.peek().is_some_and(is_tool) {

@@ -21,6 +21,7 @@ fn main() -> ExitCode {
         Outcome::Backup(words) => return ExitCode::from(backup::run(&words)),
         Outcome::Offline(words) => return ExitCode::from(offline::run(&words)),
         Outcome::Ctl(words) => return ctl::run(words, ctl::Host::Server),
+        Outcome::Setup(words) => return setup::run(words),
         Outcome::Version(program) => {
             let text = program.version_text(git_commit::git_commit!());
             let _ = std::io::stdout().write_all(text.as_bytes());

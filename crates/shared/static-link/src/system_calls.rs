@@ -2,7 +2,8 @@
 //!
 //! Its filter rejects system calls that it does not know with `EPERM`. glibc tries `clone3` first,
 //! and falls back to `clone` only after `ENOSYS`. So another filter gives that error for all calls
-//! from `clone3` on. It allows nothing that was forbidden: of two errors, the newer filter's counts.
+//! from `clone3` on. It allows nothing that was forbidden: of two errors, the newer filter's
+//! counts.
 
 use libc::{c_int, c_ulong, sock_filter, sock_fprog};
 

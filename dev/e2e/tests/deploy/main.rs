@@ -9,6 +9,7 @@
 //! | [`pods`] | installs and upgrades of the chart, with its pods as processes |
 //! | [`deployment`] | the other files in `deploy` |
 //! | [`manual`] | the commands of the documentation |
+//! | [`setup`] | `metastore setup`, on machines with networks of their own |
 
 mod chart;
 mod container;
@@ -18,3 +19,4 @@ mod manual;
 mod packages;
 mod pods;
 mod portable;
+mod setup;

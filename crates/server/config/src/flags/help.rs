@@ -17,6 +17,8 @@ pub fn usage(program: Program) -> String {
          {name} --config-file FILE\n    \
          Start a member with the settings of a YAML or JSON file; flags and variables are then\n    \
          ignored.\n\n  \
+         {name} setup -h\n    \
+         Set up a cluster with TLS, authentication, encryption and backups.\n\n  \
          {name} config check | config show [flags]\n    \
          Check the settings without a start, or print all of them with their sources.\n\n  \
          {name} preflight [flags]\n    \

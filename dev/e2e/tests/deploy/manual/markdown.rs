@@ -66,7 +66,7 @@ pub(crate) fn commands(page: &str) -> Result<Vec<Command>, String> {
         let body: Vec<(usize, &str)> = body.collect();
         let words: Vec<&str> = info.split_whitespace().collect();
         let (block, options) = match &words[..] {
-            ["sh", "root" | "envtest" | "image" | "program"] => continue,
+            ["sh", "root" | "envtest" | "image" | "program" | "setup"] => continue,
             ["sh", options @ ..] => {
                 let text = body.iter().flat_map(|(_, raw)| [raw, "\n"]).collect();
                 (vec![Command { line, text, shows: None, terminal: None }], options)

@@ -1,5 +1,6 @@
 //! A second implementation of gRPC: Python's `grpcio`, which has the C core of the clients for C++,
-//! Ruby and PHP. Each scene of `compat/clients/python/transport.py` runs against etcd and MetaStore.
+//! Ruby and PHP. Each scene of `compat/clients/python/transport.py` runs against etcd and
+//! MetaStore.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

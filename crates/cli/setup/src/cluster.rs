@@ -1,0 +1,133 @@
+//! `setup cluster`: writes the cluster directory.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use crate::address::{self, Member};
+use crate::client::folder;
+use crate::directory::{Directory, ROOT};
+use crate::files::{self, quoted};
+use crate::program;
+
+const DEFAULT_BACKUP_STORE: &str = "/var/backups/metastore";
+
+/// Writes the secrets of a cluster to a directory, with one file for each member.
+///
+/// Repeat it with another list to add or remove members. That keeps the CAs, the encryption key and the token.
+#[derive(Args, Debug)]
+pub(crate) struct Cluster {
+    /// The cluster directory, which is created if it is missing.
+    directory: PathBuf,
+    /// All members, each with a host name or an IP address.
+    #[arg(value_name = "NAME=ADDRESS,...")]
+    members: String,
+    /// A directory or s3://BUCKET/PATH, in which each member gets its own directory [default: /var/backups/metastore]
+    #[arg(long, value_name = "STORE")]
+    backup_store: Option<String>,
+    /// Draw a new token, to restore a backup on these members.
+    #[arg(long)]
+    restore: bool,
+}
+
+impl Cluster {
+    pub(crate) fn run(&self) -> Result<String> {
+        let members = Member::parse_list(&self.members)?;
+        ensure!(
+            members.iter().all(|it| it.name != ROOT),
+            "root is a user: name the member otherwise"
+        );
+        self.backup_store.as_deref().map(check_store).transpose()?;
+
+        let mut directory = match self.restore {
+            true => Directory::open(&self.directory)?,
+            false => Directory::open_or_create(&self.directory, DEFAULT_BACKUP_STORE)?,
+        };
+        let state = &mut directory.state;
+        let is_client = |it: &&Member| state.client_names().any(|name| name == it.name);
+        if let Some(Member { name, .. }) = members.iter().find(is_client) {
+            anyhow::bail!("{name} is a client: name the member otherwise");
+        }
+
+        let before = std::mem::replace(&mut state.members, members);
+        if let Some(store) = &self.backup_store {
+            state.backup_store.clone_from(store);
+        }
+        if self.restore {
+            state.token = files::random_hex::<16>()?;
+            state.restores += 1;
+        }
+
+        directory.save()?;
+        folder::write_all(&mut directory)?;
+        Ok(self.report(&directory, &before))
+    }
+
+    fn report(&self, directory: &Directory, before: &[Member]) -> String {
+        let Directory { path, state, .. } = directory;
+        let mut text = format!(
+            "Wrote {}. It has all secrets of the cluster: the keys of both CAs, the encryption key, \
+             root's certificate and the member files.\n\
+             Keep a copy away from the members. Without it, no backup can be restored.\n{}\n",
+            path.display(),
+            save_context(directory),
+        );
+
+        text += if self.restore {
+            "Next, stop all former members, copy one member's backups to every machine, and name them:\n"
+        } else {
+            "Next, install each member file on its machine:\n"
+        };
+        text += &directory.install_commands(if self.restore { " --from BACKUP" } else { "" });
+        if self.restore {
+            return text;
+        }
+
+        if before.is_empty() || before == state.members {
+            let path = quoted(path);
+            return text
+                + "Then turn authentication on, and give an application its certificate:\n"
+                + &format!("  metastore setup client {path} NAME --prefix /NAME/\n");
+        }
+
+        let list = quoted(address::initial_cluster(&state.members));
+        text += &format!(
+            "If the cluster runs already, then change its members:\n  metastorectl member apply {list}\n"
+        );
+        for Member { name, .. } in before.iter().filter(|it| !state.is_member(&it.name)) {
+            let path = quoted(path);
+            text += &format!(
+                "Revoke the certificates of {name} after that:\n  metastore setup revoke {path} {name}\n"
+            );
+        }
+        text
+    }
+}
+
+fn check_store(store: &str) -> Result<()> {
+    ensure!(
+        (store.starts_with('/') || store.strip_prefix("s3://").is_some_and(|it| !it.is_empty()))
+            && !store.contains(char::is_control),
+        "{store:?} is no store for backups: write an absolute path, or s3://BUCKET/PATH"
+    );
+    Ok(())
+}
+
+/// Lets `metastorectl` reach the cluster as root, and says so. The files are complete without that.
+fn save_context(directory: &Directory) -> String {
+    let name = directory.path.file_name().map(Path::new).unwrap_or(&directory.path);
+    let name = name.to_string_lossy();
+    let root = directory.client_folder(ROOT);
+
+    let saved = program::metastore(["ctl", "use"]).and_then(|mut command| {
+        program::run(command.args(folder::options(directory, &root)).args(["--", &name]), "")
+    });
+    match saved {
+        Ok(_) => format!("`metastorectl` now uses this cluster, by the context {name}."),
+        Err(error) => format!(
+            "No context was saved for `metastorectl` ({error:#}). Run `. {}` instead.",
+            quoted(root.join(folder::VARIABLES))
+        ),
+    }
+}

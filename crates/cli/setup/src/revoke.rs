@@ -1,0 +1,57 @@
+//! `setup revoke`: extends the revocation list.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use crate::client::folder;
+use crate::directory::{Directory, ROOT};
+use crate::files;
+
+/// Revokes all certificates of a client or a member.
+///
+/// root and a member that is still listed get new ones.
+#[derive(Args, Debug)]
+pub(crate) struct Revoke {
+    /// The cluster directory.
+    directory: PathBuf,
+    /// The client or the member.
+    name: String,
+}
+
+impl Revoke {
+    pub(crate) fn run(&self) -> Result<String> {
+        let name = self.name.as_str();
+        let mut directory = Directory::open(&self.directory)?;
+        let state = &directory.state;
+
+        let was_member = state.member_names().any(|it| it == name);
+        let mut known: Vec<_> = state.member_names().chain(state.client_names()).collect();
+        known.sort_unstable();
+        known.dedup();
+        ensure!(
+            known.contains(&name),
+            "{name:?} has no certificate: name one of {}",
+            known.join(", ")
+        );
+
+        // No folder must stay with a revoked certificate, which the next command would take as valid.
+        files::remove(&directory.client_folder(name))?;
+        directory.state.revoke(name);
+        directory.save()?;
+        folder::write_all(&mut directory)?;
+
+        let mut text = format!("Revoked the certificates of {name}, and wrote the member files.\n");
+        if name == ROOT || directory.state.is_member(name) {
+            text += &format!("{name} has new ones in {}.\n", directory.path.display());
+        }
+        text += "Next, install each member file on its machine:\n";
+        text += &directory.install_commands("");
+        text += "Open connections stay. To close them, then restart one member after the other.\n";
+        if was_member {
+            text += "If its files were stolen, rotate the encryption key too.\n";
+        }
+        Ok(text)
+    }
+}

@@ -1,0 +1,53 @@
+# shellcheck shell=bash
+# Each mistake gets its remedy, and changes no file.
+
+machines 1 2 3
+fingerprint() { find ~ "$TOP"/[123]/{etc,lib,backups} -type f -exec sha256sum {} + -o -print | sort | sha256sum; }
+mistake() {
+    local before
+    before=$(fingerprint)
+    rejects "$@"
+    [[ $(fingerprint) = "$before" ]]
+}
+
+mistake 'no address of a machine' metastore setup cluster ~/prod m1=10.0.0.256
+mistake 'absolute path' metastore setup cluster ~/prod m1=10.0.0.1 --backup-store gs://bucket
+mistake 'no cluster directory' metastore setup cluster ~/prod m1=10.0.0.1 --restore
+mistake 'has other files' metastore setup cluster /etc m1=10.0.0.1
+
+metastore setup cluster ~/other m1=10.0.0.1
+metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.33
+head -c 2000 ~/prod/m1.member >~/cut
+sed 's/"format": 1/"format": 2/' ~/prod/m1.member >~/newer
+mistake 'no whole member file' metastore setup install ~/cut
+mistake 'newer release' metastore setup install ~/newer
+mistake 'no address of this machine' install_on 1 m2
+mistake 'no address of this machine' install_on 3
+mistake 'there is no user' install_on 1 m1 --owner nobody-at-all
+mistake 'restore' install_on 1 m1 --from ~/nothing
+mistake 'name one of' metastore setup revoke ~/prod nobody
+mistake 'prefix is empty' metastore setup client ~/prod shop --prefix ''
+mistake 'is a member' metastore setup client ~/prod m1 --prefix /
+
+: The default member of the package has run.
+on 2 systemctl start
+eventually on 2 systemctl is-active
+on 2 systemctl stop
+mistake 'data of another member' install_on 2
+mv "$TOP/2/lib/metastore/data" "$TOP/2/lib/metastore/old"
+
+: Two founders wait for the mistyped address of the third, until the list is corrected.
+install_on 1
+{ printf '\xef\xbb\xbf' && sed 's/$/\r/' ~/prod/m2.member; } | ssh 10.0.0.2 metastore setup install -
+cp ~/prod/m1.member ~/outdated
+metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3
+for number in 1 2 3; do install_on "$number"; done
+eventually is_healthy
+
+for number in 1 2 3; do on "$number" systemctl stop; done
+mistake 'older than the installed' metastore setup install ~/outdated
+mistake 'another cluster' metastore setup install ~/other/m1.member
+openssl rand -hex 32 >"$TOP/2/etc/metastore/data.key"
+mistake 'another encryption key' install_on 2
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -keyout ~/own.key -out "$TOP/3/etc/metastore/pki/members-ca.crt"
+mistake 'lacks the CA' install_on 3
