@@ -1,7 +1,7 @@
 //! A CA, and the certificates and revocation lists that it signs.
 //!
-//! All are valid from 1970 to 9999, so no clock can make a member fail. They have the key usages and
-//! key identifiers that strict verification demands.
+//! All are valid from 1970 to 9999, so no clock can make a member fail. They have the key usages
+//! and key identifiers that strict verification demands.
 
 use anyhow::{Context as _, Result};
 use rcgen::{

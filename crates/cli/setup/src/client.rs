@@ -3,21 +3,17 @@
 //! Without authentication, any certificate would have all rights.
 
 pub(crate) mod folder;
+pub(crate) mod session;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::address::{self, CLIENT_PORT};
 use crate::directory::{Directory, ROOT};
 use crate::files::{self, quoted};
-use crate::program;
-
-/// Members that were just installed get so long to elect a leader.
-const READY_WAIT_MAX: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+use session::Session;
 
 /// Turns authentication on, and writes a folder with which an application reaches only its prefix.
 #[derive(Args, Debug)]
@@ -57,8 +53,23 @@ impl Client {
             None => self.password.then(files::random_hex::<16>).transpose()?,
         };
 
-        let cluster = Session::open(&directory)?;
+        let cluster = Session::new(&directory);
+        cluster.wait()?;
+        if !path.exists() {
+            ensure!(
+                directory.state.users.contains(name) || !cluster.has_user_or_role(name)?,
+                "the cluster has a user or role {name}, with rights of its own: choose another name"
+            );
+            directory.state.users.insert(name.clone());
+        }
+        directory.state.awaits_restore = false;
+        directory.save()?;
+
         cluster.enable_authentication()?;
+        if !path.exists() {
+            // A former client of this name has left its rights and its password.
+            cluster.delete_user_and_role(name)?;
+        }
         cluster.add_user(name, password.as_deref())?;
         cluster.ask(&["role", "grant-permission", "--prefix", "--", name, "readwrite", prefix])?;
 
@@ -76,6 +87,11 @@ impl Client {
         let host = &members[0].host;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
 
+        let login = |arguments: String| if *password { arguments } else { String::new() };
+        let of_go = login(format!(", Username: {name:?}, Password: password"));
+        let of_python = login(format!(", user={name:?}, password=password"));
+        let of_rust = login(format!(".user({name:?}, password)"));
+
         let mut text = format!(
             "Authentication is on, and {name} may read and write the keys that begin with {prefix:?}.\n\
              Wrote {}, which has its secret key. Next, copy that folder to the application:\n  \
@@ -85,84 +101,19 @@ impl Client {
              . ./env && etcdctl put -- {} hello\n\n\
              Go\n  \
              tls, err := transport.TLSInfo{{TrustedCAFile: \"ca.crt\", CertFile: \"client.crt\", KeyFile: \"client.key\"}}.ClientConfig()\n  \
-             client, err := clientv3.New(clientv3.Config{{Endpoints: []string{{{urls}}}, TLS: tls}})\n\n\
+             client, err := clientv3.New(clientv3.Config{{Endpoints: []string{{{urls}}}, TLS: tls{of_go}}})\n\n\
              Python\n  \
-             client = etcd3.client({host:?}, {CLIENT_PORT}, ca_cert=\"ca.crt\", cert_cert=\"client.crt\", cert_key=\"client.key\")\n\n\
+             client = etcd3.client({host:?}, {CLIENT_PORT}, ca_cert=\"ca.crt\", cert_cert=\"client.crt\", cert_key=\"client.key\"{of_python})\n\n\
              Rust\n  \
              let tls = Tls::new().authority(fs::read(\"ca.crt\")?).identity(fs::read(\"client.crt\")?, fs::read(\"client.key\")?);\n  \
-             let client = Client::connect(Config::new([{urls}]).tls(tls)).await?;\n",
+             let client = Client::connect(Config::new([{urls}]).tls(tls){of_rust}).await?;\n",
             path.display(),
             quoted(path),
             quoted(format!("{prefix}greeting")),
         );
         if *password {
-            text += &format!(
-                "\nPrograms also log in as {name}, with the text of the file `password`.\n"
-            );
+            text += "\nThe variable `password` stands for the line in the file of that name.\n";
         }
         text
-    }
-}
-
-/// Runs commands of `metastorectl` as root.
-struct Session {
-    options: Vec<String>,
-}
-
-impl Session {
-    /// Waits until the cluster serves.
-    fn open(directory: &Directory) -> Result<Session> {
-        let session =
-            Session { options: folder::options(directory, &directory.client_folder(ROOT)) };
-        let begun = Instant::now();
-
-        loop {
-            match session.ask(&["auth", "status"]) {
-                Ok(()) => return Ok(session),
-                Err(_) if begun.elapsed() < READY_WAIT_MAX => std::thread::sleep(RETRY_PAUSE),
-                Err(error) => {
-                    return Err(error).context(
-                        "the cluster does not serve: install all members, open their ports 2379 \
-                         and 2380, and see `metastorectl explain`",
-                    );
-                }
-            }
-        }
-    }
-
-    fn enable_authentication(&self) -> Result<()> {
-        self.add_user(ROOT, None)?;
-        self.ask(&["auth", "enable"])
-    }
-
-    /// The user gets a role of its name.
-    fn add_user(&self, name: &str, password: Option<&str>) -> Result<()> {
-        let login = if password.is_some() { "--interactive=false" } else { "--no-password" };
-        let line = format!("{}\n", password.unwrap_or_default());
-
-        let is_new = is_added(self.ask_with(&["user", "add", login, name], &line))?;
-        if !is_new && password.is_some() {
-            // An interrupted command has not kept the password that it has set.
-            self.ask_with(&["user", "passwd", login, name], &line)?;
-        }
-
-        is_added(self.ask(&["role", "add", name]))?;
-        self.ask(&["user", "grant-role", name, name])
-    }
-
-    fn ask(&self, words: &[&str]) -> Result<()> {
-        self.ask_with(words, "")
-    }
-
-    fn ask_with(&self, words: &[&str], input: &str) -> Result<()> {
-        let mut command = program::metastore(["ctl", "--context=default"])?;
-        program::run(command.args(&self.options).args(words), input).map(drop)
-    }
-}
-
-fn is_added(result: Result<()>) -> Result<bool> {
-    match result {
-        Err(error) if error.to_string().contains("name already exists") => Ok(false),
-        result => result.map(|()| true),
     }
 }

@@ -7,6 +7,7 @@ use clap::Args;
 
 use crate::address::{self, Member};
 use crate::client::folder;
+use crate::client::session::Session;
 use crate::directory::{Directory, ROOT};
 use crate::files::{self, quoted};
 use crate::program;
@@ -15,7 +16,8 @@ const DEFAULT_BACKUP_STORE: &str = "/var/backups/metastore";
 
 /// Writes the secrets of a cluster to a directory, with one file for each member.
 ///
-/// Repeat it with another list to add or remove members. That keeps the CAs, the encryption key and the token.
+/// Repeat it with another list to add or remove members. That keeps the CAs, the encryption key and
+/// the token.
 #[derive(Args, Debug)]
 pub(crate) struct Cluster {
     /// The cluster directory, which is created if it is missing.
@@ -23,7 +25,8 @@ pub(crate) struct Cluster {
     /// All members, each with a host name or an IP address.
     #[arg(value_name = "NAME=ADDRESS,...")]
     members: String,
-    /// A directory or s3://BUCKET/PATH, in which each member gets its own directory [default: /var/backups/metastore]
+    /// A directory or s3://BUCKET/PATH, in which each member gets its own directory [default:
+    /// /var/backups/metastore]
     #[arg(long, value_name = "STORE")]
     backup_store: Option<String>,
     /// Draw a new token, to restore a backup on these members.
@@ -44,6 +47,12 @@ impl Cluster {
             true => Directory::open(&self.directory)?,
             false => Directory::open_or_create(&self.directory, DEFAULT_BACKUP_STORE)?,
         };
+        let draws_token = self.restore && !directory.state.awaits_restore;
+        ensure!(
+            !(draws_token && Session::new(&directory).has_member()),
+            "a former member still serves: stop all of them before a restore"
+        );
+
         let state = &mut directory.state;
         let is_client = |it: &&Member| state.client_names().any(|name| name == it.name);
         if let Some(Member { name, .. }) = members.iter().find(is_client) {
@@ -54,9 +63,10 @@ impl Cluster {
         if let Some(store) = &self.backup_store {
             state.backup_store.clone_from(store);
         }
-        if self.restore {
-            state.token = files::random_hex::<16>()?;
-            state.restores += 1;
+        if draws_token {
+            let former = std::mem::replace(&mut state.token, files::random_hex::<16>()?);
+            state.former_tokens.push(former);
+            state.awaits_restore = true;
         }
 
         directory.save()?;
@@ -74,17 +84,15 @@ impl Cluster {
             save_context(directory),
         );
 
-        text += if self.restore {
-            "Next, stop all former members, copy one member's backups to every machine, and name them:\n"
+        text += if state.awaits_restore {
+            "Next, copy one member's backups to every machine, and name them:\n"
         } else {
             "Next, install each member file on its machine:\n"
         };
-        text += &directory.install_commands(if self.restore { " --from BACKUP" } else { "" });
-        if self.restore {
-            return text;
-        }
+        text +=
+            &directory.install_commands(if state.awaits_restore { " --from BACKUP" } else { "" });
 
-        if before.is_empty() || before == state.members {
+        if state.awaits_restore || before.is_empty() || before == state.members {
             let path = quoted(path);
             return text
                 + "Then turn authentication on, and give an application its certificate:\n"
@@ -126,8 +134,9 @@ fn save_context(directory: &Directory) -> String {
     match saved {
         Ok(_) => format!("`metastorectl` now uses this cluster, by the context {name}."),
         Err(error) => format!(
-            "No context was saved for `metastorectl` ({error:#}). Run `. {}` instead.",
-            quoted(root.join(folder::VARIABLES))
+            "No context was saved for `metastorectl` ({error:#}). Run `cd {} && . ./{}` instead.",
+            quoted(&root),
+            folder::VARIABLES
         ),
     }
 }

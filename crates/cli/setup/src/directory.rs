@@ -10,7 +10,7 @@
 //! A command first replaces `cluster.json`, and then brings the other files up to date. So no
 //! certificate leaves this directory that cannot be revoked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -43,8 +43,12 @@ pub(crate) struct State {
     id: String,
     generation: u64,
     pub(crate) token: String,
-    /// How often a new token was drawn for a restore.
-    pub(crate) restores: u64,
+    /// The tokens before each restore.
+    pub(crate) former_tokens: Vec<String>,
+    /// No restored member has been seen to serve with this token yet.
+    pub(crate) awaits_restore: bool,
+    /// The users that `setup client` has begun to create. It changes no others.
+    pub(crate) users: BTreeSet<String>,
     pub(crate) members: Vec<Member>,
     pub(crate) backup_store: String,
     /// The text of `data.key` in the member files.
@@ -105,7 +109,7 @@ impl Directory {
         let file = self.path.join(KEY_FILE);
         let Some(text) = files::read(&file)? else { return Ok(()) };
 
-        let keys: Vec<_> = text.split_whitespace().map(str::to_ascii_lowercase).collect();
+        let mut keys: Vec<_> = text.split_whitespace().map(str::to_ascii_lowercase).collect();
         let is_key = |key: &String| key.len() == 64 && key.chars().all(|it| it.is_ascii_hexdigit());
         ensure!(
             !keys.is_empty() && keys.iter().all(is_key),
@@ -113,6 +117,12 @@ impl Directory {
             file.display()
         );
 
+        // Earlier backups need the keys that the file has lost.
+        for key in self.state.encryption_keys.lines().map(str::to_owned) {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
         self.state.encryption_keys = keys.join("\n") + "\n";
         Ok(())
     }
@@ -164,7 +174,9 @@ impl State {
             format: FORMAT,
             generation: 0,
             token: files::random_hex::<16>()?,
-            restores: 0,
+            former_tokens: Vec::new(),
+            awaits_restore: false,
+            users: BTreeSet::new(),
             members: Vec::new(),
             backup_store: backup_store.to_owned(),
             encryption_keys: files::random_hex::<32>()? + "\n",
@@ -233,7 +245,8 @@ impl State {
 
     /// Whether the member files differ from those of `before`. A new client changes none.
     fn concerns_members(&self, before: &State) -> bool {
-        let without_clients = State { issued: before.issued.clone(), ..self.clone() };
+        let without_clients =
+            State { issued: before.issued.clone(), users: before.users.clone(), ..self.clone() };
         without_clients != *before || !self.revoked_serials().eq(before.revoked_serials())
     }
 
@@ -243,7 +256,7 @@ impl State {
             self.authorities()?.map(|it| it.revoke(self.generation, self.revoked_serials()));
 
         // A restored cluster must not write to the store from which its last member restores.
-        let folder = match self.restores {
+        let folder = match self.former_tokens.len() {
             0 => member.name.clone(),
             restores => format!("{}.{restores}", member.name),
         };
@@ -252,6 +265,7 @@ impl State {
             format: FORMAT,
             token: self.token.clone(),
             generation: self.generation,
+            needs_backup: self.awaits_restore,
             own: member.clone(),
             members: self.members.clone(),
             backup_store: format!("{}/{folder}", self.backup_store.trim_end_matches('/')),

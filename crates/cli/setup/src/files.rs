@@ -60,7 +60,8 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates it and its parents with this mode, whatever the umask is. Those that exist stay as they are.
+/// Creates it and its parents with this mode, whatever the umask is. Those that exist stay as they
+/// are.
 pub(crate) fn create_directory(path: &Path, mode: u32) -> Result<()> {
     if path.is_dir() {
         return Ok(());

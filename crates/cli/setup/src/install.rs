@@ -28,6 +28,10 @@ use settings::{KEY_FILE, PKI, SETTINGS_FILE};
 
 const SYSTEM_DIRECTORY: &str = "/etc/metastore";
 const SYSTEM_DATA_DIR: &str = "/var/lib/metastore/data";
+/// The only entry of a restored data directory.
+const DATA: &str = "member";
+/// The service cannot write below these.
+const HIDDEN: [&str; 6] = ["/etc", "/home", "/root", "/tmp", "/usr", "/var/tmp"];
 const SERVICE: &str = "metastore.service";
 
 /// More than a cluster is likely to have written since its last backup. Clients that have seen
@@ -45,7 +49,8 @@ pub(crate) struct Install {
     /// Write the settings and the data here instead of to /etc/metastore and /var/lib/metastore.
     #[arg(long, requires = "no_start")]
     directory: Option<PathBuf>,
-    /// The user who runs the member, as a name or UID:GID [default: metastore, or you with --directory]
+    /// The user who runs the member, as a name or UID:GID [default: metastore, or you with
+    /// --directory]
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
     /// Do not start the service.
@@ -75,22 +80,30 @@ impl Install {
         let installed = Installed::check(&target)?;
         if let Some(installed) = &installed {
             target.data_dir.clone_from(&installed.data_dir);
+            if self.owner.is_none() {
+                target.owner.keep(&target.data_dir, &target.directory.join(SETTINGS_FILE));
+            }
         }
+        let is_new_data_dir = !target.data_dir.exists();
 
         let staged = target.directory.join(".setup");
-        let restored = target.data_dir.with_file_name(".setup-data");
+        let restored = target.data_dir.join(".setup");
         let prepared = self.prepare(&target, installed.as_ref(), &staged, &restored);
         files::remove(&staged)?;
         if prepared.is_err() {
             files::remove(&restored)?;
-            // Another command may have begun to use it.
+            // Another command may have begun to use them.
+            let _ = is_new_data_dir.then(|| std::fs::remove_dir(&target.data_dir));
             let _ = is_new_directory.then(|| std::fs::remove_dir(&target.directory));
         }
         let restore_report = prepared?;
 
         let mut text = target.write(installed.as_ref())?;
         if let Some(report) = restore_report {
-            files::rename(&restored, &target.data_dir).context("move the restored data")?;
+            // The data directory may be a mount point, which no rename can replace.
+            let moved = files::rename(&restored.join(DATA), &target.data_dir.join(DATA));
+            moved.and_then(|()| files::remove(&restored)).context("move the restored data")?;
+            target.owner.create_directory(&target.data_dir)?;
             text +=
                 &report.replace(&*restored.to_string_lossy(), &target.data_dir.to_string_lossy());
         } else if self.from.is_some() {
@@ -140,7 +153,17 @@ impl Install {
         target.check_settings(staged)?;
 
         let has_data = !files::contents(&target.data_dir)?.is_empty();
+        ensure!(
+            has_data || self.from.is_some() || !target.file.needs_backup,
+            "this file is for a restore: add --from, or if the restored cluster serves already, run \
+             `metastore setup client` and take the new file"
+        );
+        if installed.is_none() {
+            self.check_store(target)?;
+        }
+
         let Some(from) = self.from.as_ref().filter(|_| !has_data) else { return Ok(None) };
+        target.owner.create_directory(&target.data_dir)?;
         files::remove(restored)?;
 
         let MemberFile { own, members, token, .. } = &target.file;
@@ -156,6 +179,30 @@ impl Install {
         let report = program::run(command.args(&self.restore_flags), "").context("restore")?;
         target.owner.take_tree(restored)?;
         Ok(Some(report))
+    }
+
+    /// A member cannot start without its directory for backups.
+    fn check_store(&self, target: &Target) -> Result<()> {
+        let store = Path::new(&target.file.backup_store);
+        if !store.is_absolute() {
+            return Ok(());
+        }
+
+        let is_hidden = self.directory.is_none() && HIDDEN.iter().any(|it| store.starts_with(it));
+        let missing: Vec<_> = store.ancestors().take_while(|it| !it.exists()).collect();
+        let is_usable = !is_hidden
+            && target.owner.create_directory(store).is_ok()
+            && target.owner.can_write(store);
+
+        // It is created again with the other files, so that a failed restore leaves nothing.
+        missing.into_iter().for_each(|created| drop(std::fs::remove_dir(created)));
+        ensure!(
+            is_usable,
+            "the member could not write its backups to {}: repeat `metastore setup cluster` with \
+             another --backup-store",
+            store.display()
+        );
+        Ok(())
     }
 
     fn start(&self, target: &Target, has_new_list: bool) -> Result<String> {
@@ -231,7 +278,7 @@ impl Target {
 
         // The list comes first, because it has the generation of the other files.
         let revoked = installed::with_generation(&self.file);
-        self.write_file(&pki.join(installed::REVOKED_FILE), &revoked)?;
+        self.write_file(&pki.join(settings::REVOKED_FILE), &revoked)?;
         if installed.is_none() {
             self.write_file(&pki.join("clients-ca.crt"), clients_ca)?;
             self.write_file(&pki.join("members-ca.crt"), members_ca)?;

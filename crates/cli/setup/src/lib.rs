@@ -1,4 +1,5 @@
-//! `metastore setup`: writes the files of a cluster with TLS, authentication, encryption and backups.
+//! `metastore setup`: writes the files of a cluster with TLS, authentication, encryption and
+//! backups.
 //!
 //! ```text
 //! cluster ─▶ cluster directory ─┬▶ m1.member ─▶ install ─▶ /etc/metastore

@@ -23,6 +23,8 @@ pub(crate) struct MemberFile {
     pub(crate) token: String,
     /// It grows with each change of the cluster directory that concerns a member.
     pub(crate) generation: u64,
+    /// Without a restore, the members would form an empty cluster without authentication.
+    pub(crate) needs_backup: bool,
     pub(crate) own: Member,
     pub(crate) members: Vec<Member>,
     /// This member's own directory in the store.

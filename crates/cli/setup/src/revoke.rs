@@ -36,7 +36,8 @@ impl Revoke {
             known.join(", ")
         );
 
-        // No folder must stay with a revoked certificate, which the next command would take as valid.
+        // No folder must stay with a revoked certificate, which the next command would take as
+        // valid.
         files::remove(&directory.client_folder(name))?;
         directory.state.revoke(name);
         directory.save()?;
@@ -49,6 +50,10 @@ impl Revoke {
         text += "Next, install each member file on its machine:\n";
         text += &directory.install_commands("");
         text += "Open connections stay. To close them, then restart one member after the other.\n";
+        if directory.state.users.contains(name) {
+            text += "Its user stays, with its password if it has one. To delete it too:\n";
+            text += &format!("  metastorectl user delete {name}\n");
+        }
         if was_member {
             text += "If its files were stolen, rotate the encryption key too.\n";
         }

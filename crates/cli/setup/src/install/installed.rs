@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 
 use super::Target;
-use super::settings::{self, KEY_FILE, PKI, SETTINGS_FILE};
+use super::settings::{self, KEY_FILE, PKI, REVOKED_FILE, SETTINGS_FILE};
 use crate::address::{self, PEER_PORT};
 use crate::files;
 use crate::member_file::MemberFile;
-
-pub(super) const REVOKED_FILE: &str = "revoked.crl";
 
 /// It begins the first line of that file. PEM allows text before its blocks.
 const GENERATION: &str = "Generation of the member file: ";

@@ -1,6 +1,6 @@
 //! The user who runs the member. It owns the data, and may read the settings through its group.
 
-use std::os::unix::fs::lchown;
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -38,6 +38,24 @@ impl Owner {
             )
         })?;
         Ok(Owner(Some(ids)))
+    }
+
+    /// Takes the user and the group of an earlier installation.
+    pub(super) fn keep(&mut self, data_dir: &Path, settings: &Path) {
+        if let (Ok(data), Ok(settings)) = (data_dir.metadata(), settings.metadata())
+            && data.uid() != 0
+            && rustix::process::geteuid().is_root()
+        {
+            let group = if settings.gid() == 0 { data.gid() } else { settings.gid() };
+            self.0 = Some(Ids { user: data.uid(), group });
+        }
+    }
+
+    pub(super) fn can_write(&self, directory: &Path) -> bool {
+        let mut test = Command::new("test");
+        self.run_as(test.arg("-w").arg(directory));
+        // A container may lack that program.
+        test.status().map_or(true, |status| status.success())
     }
 
     pub(super) fn group(&self) -> Option<u32> {

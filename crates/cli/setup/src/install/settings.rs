@@ -13,6 +13,7 @@ use crate::{files, program};
 pub(super) const SETTINGS_FILE: &str = "metastore.yaml";
 pub(super) const KEY_FILE: &str = "data.key";
 pub(super) const PKI: &str = "pki";
+pub(super) const REVOKED_FILE: &str = "revoked.crl";
 
 const LIST_KEY: &str = "initial-cluster:";
 
@@ -33,7 +34,7 @@ pub(super) fn new(target: &Target, directory: &Path) -> Result<String> {
             pki(format!("{authority}-ca.crt"))?,
         ))
     };
-    let revoked = path(&directory.join(PKI).join(super::installed::REVOKED_FILE))?;
+    let revoked = path(&directory.join(PKI).join(REVOKED_FILE))?;
 
     Ok(format!(
         "# `metastore setup install` has written this file. It changes only initial-cluster later.\n\

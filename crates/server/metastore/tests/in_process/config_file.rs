@@ -415,7 +415,11 @@ fn a_file_replaces_flags_and_environment() {
             variables.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         match decide(words.iter().map(Into::into), &variables) {
             Outcome::Start(_, loaded) => loaded.config,
-            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
+            Outcome::Backup(_)
+            | Outcome::Offline(_)
+            | Outcome::Ctl(_)
+            | Outcome::Setup(_)
+            | Outcome::Version(_) => {
                 panic!("a command")
             }
             Outcome::Print { stderr, .. } => panic!("{stderr}"),

@@ -40,7 +40,11 @@ fn started(line: &str, variables: &[(&str, &str)]) -> Loaded {
     match outcome(line, variables) {
         Outcome::Start(_, loaded) => *loaded,
         Outcome::Print { stderr, code, .. } => panic!("{line}: code {code}: {stderr}"),
-        Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
+        Outcome::Backup(_)
+        | Outcome::Offline(_)
+        | Outcome::Ctl(_)
+        | Outcome::Setup(_)
+        | Outcome::Version(_) => {
             panic!("{line}: a command")
         }
     }
@@ -70,6 +74,7 @@ fn refused(line: &str, variables: &[(&str, &str)]) -> (u8, String) {
         | Outcome::Backup(_)
         | Outcome::Offline(_)
         | Outcome::Ctl(_)
+        | Outcome::Setup(_)
         | Outcome::Version(_) => {
             panic!("{line}: started")
         }
@@ -125,7 +130,11 @@ fn every_default_of_etcd_can_be_written_out_without_a_warning() {
         match decide(words, &[]) {
             Outcome::Start(_, loaded) => assert_eq!(loaded.notices, [], "--{name}"),
             Outcome::Print { stderr, .. } => panic!("--{name}={default}: {stderr}"),
-            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
+            Outcome::Backup(_)
+            | Outcome::Offline(_)
+            | Outcome::Ctl(_)
+            | Outcome::Setup(_)
+            | Outcome::Version(_) => {
                 panic!("--{name}={default}: a command")
             }
         }

@@ -78,6 +78,7 @@ fn random_flags_and_variables_cause_no_panic() {
             command @ (Outcome::Backup(_)
             | Outcome::Offline(_)
             | Outcome::Ctl(_)
+            | Outcome::Setup(_)
             | Outcome::Version(_)) => {
                 panic!("random words are no command: {command:?}")
             }

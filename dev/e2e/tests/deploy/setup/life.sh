@@ -84,6 +84,12 @@ metastore setup revoke ~/prod web
 for number in 1 2 4; do install_on "$number"; done
 eventually fails as "$TOP/app/web" get /web/a
 
+: Its successor inherits neither its rights nor its password.
+metastore setup client ~/prod web --prefix /site/
+as "$web" put /site/a 1
+rejects 'permission denied' as "$web" get /web/a
+fails as "$web" --user "web:$(<"$TOP/app/web/password")" get /site/a
+
 : An installation keeps a rotated key and edited settings.
 etc=$TOP/1/etc/metastore
 key=$(openssl rand -hex 32)
@@ -91,8 +97,9 @@ sed -i "1i $key" "$etc/data.key"
 echo 'quota-backend-bytes: 1GiB' >>"$etc/metastore.yaml"
 eventually grep 'new encryption key' "$TOP/1/log"
 install_on 1 | contains 'has a newer key'
-sed -i "1i $key" ~/prod/data.key
+echo "$key" >~/prod/data.key
 metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m4=10.0.0.4
+[[ $(wc -l <~/prod/data.key) = 2 ]]
 install_on 1 | fails contains Warning
 contains 1GiB <"$etc/metastore.yaml"
 on 1 systemctl restart
@@ -110,6 +117,8 @@ for number in 1 2 3 4 6; do destroy "$number"; done
 
 machines 4 5 6
 CURRENT=4
+mkdir "$TOP/5/lib/metastore/data"
+on 5 mount -t tmpfs disk /var/lib/metastore/data
 follow_manual restore
 eventually is_healthy
 has_all_writes

@@ -2,7 +2,7 @@
 # Each mistake gets its remedy, and changes no file.
 
 machines 1 2 3
-fingerprint() { find ~ "$TOP"/[123]/{etc,lib,backups} -type f -exec sha256sum {} + -o -print | sort | sha256sum; }
+fingerprint() { find ~ "$TOP"/[1-4]/{etc,lib,backups} -type f -exec sha256sum {} + -o -print | sort | sha256sum; }
 mistake() {
     local before
     before=$(fingerprint)
@@ -44,6 +44,10 @@ metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3
 for number in 1 2 3; do install_on "$number"; done
 eventually is_healthy
 
+rejects 'still serves' metastore setup cluster ~/prod m1=10.0.0.1 --restore
+metastorectl role add backup
+rejects 'rights of its own' metastore setup client ~/prod backup --prefix /backup/
+
 for number in 1 2 3; do on "$number" systemctl stop; done
 mistake 'older than the installed' metastore setup install ~/outdated
 mistake 'another cluster' metastore setup install ~/other/m1.member
@@ -51,3 +55,20 @@ openssl rand -hex 32 >"$TOP/2/etc/metastore/data.key"
 mistake 'another encryption key' install_on 2
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -keyout ~/own.key -out "$TOP/3/etc/metastore/pki/members-ca.crt"
 mistake 'lacks the CA' install_on 3
+
+: A restore can be repeated, and starts no empty cluster.
+machines 4
+metastore setup cluster ~/other m1=10.0.0.4 --backup-store /root/backups
+mistake 'another --backup-store' on 4 metastore setup install ~/other/m1.member
+metastore setup cluster ~/other m1=10.0.0.4 --backup-store /var/backups/metastore --restore
+token=$(grep '"token"' ~/other/m1.member)
+metastore setup cluster ~/other m1=10.0.0.4 --restore
+contains "$token" <~/other/m1.member
+mistake 'is for a restore' on 4 metastore setup install ~/other/m1.member
+
+: A later installation keeps the owner.
+metastore setup cluster ~/third m1=10.0.0.4
+on 4 metastore setup install ~/third/m1.member --directory ~/own --no-start --owner 900:900
+metastore setup revoke ~/third root
+on 4 metastore setup install ~/third/m1.member --directory ~/own --no-start
+[[ $(stat -c %g:%a ~/own/pki/revoked.crl) = 900:640 ]]
