@@ -148,8 +148,9 @@ fn check_value(key: Key, value: &str) -> Result<()> {
 }
 
 fn is_proxy(value: &str) -> bool {
-    let has_lost_slash = value.contains(":/") && !value.contains("://");
-    !has_lost_slash && Proxy::parse(value).is_some_and(|proxy| is_endpoint(&proxy.url.to_string()))
+    // With a typo in the scheme, the scheme would be taken for the host and the rest for a path.
+    let has_no_path = |url: Uri| url.path() == "/" && is_endpoint(&url.to_string());
+    Proxy::parse(value).is_some_and(|proxy| has_no_path(proxy.url))
 }
 
 fn is_endpoint(value: &str) -> bool {
@@ -198,6 +199,14 @@ mod tests {
     }
 
     #[test]
+    fn a_proxy_needs_no_scheme_and_its_password_may_have_slashes() {
+        for value in ["gate:3128", "u:/pw@gate:3128", "http://u:p/w@gate:3128/", "http://[::1]:80"]
+        {
+            assert!(is_proxy(value), "{value}");
+        }
+    }
+
+    #[test]
     fn an_invalid_variable_is_named_without_its_value() {
         for (name, value) in [
             ("AWS_ENDPOINT", "store:9000"),
@@ -206,6 +215,8 @@ mod tests {
             ("AWS_PROXY_URL", "socks5://gate:1080"),
             ("AWS_PROXY_URL", "http://gate:99999"),
             ("AWS_PROXY_URL", "http:/gate:3128"),
+            ("AWS_PROXY_URL", "http//gate:3128"),
+            ("AWS_PROXY_URL", "http://http://gate:3128"),
             ("AWS_ALLOW_HTTP", "maybe"),
             ("AWS_REGION", "eu west"),
             ("AWS_SESSION_TOKEN", "first\nsecond"),
