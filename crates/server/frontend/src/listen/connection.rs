@@ -264,32 +264,39 @@ impl Server {
             }
         };
 
-        let closed = async {
-            tokio::select! {
-                biased;
-                () = until_passed(&connection.deadline) => {}
-                () = self.until_grace_ends(&drain.shutdown) => {}
-                () = slot.until_rejected() => {
-                    METRICS.refused("connections");
-                    tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
-                    drain.shutdown.draining.cancel();
-                    drain.shutdown.closed.cancel();
-                }
-            }
-
-            // Watches, lists and snapshots that were under way end with `Unavailable` now.
-            tokio::time::sleep(FINAL_MESSAGES_MAX).await;
-        };
-
         let served = pin!(served);
         tokio::select! {
             biased;
-            () = closed => {}
+            () = self.until_closed(&connection, slot, address, &drain.shutdown) => {}
             () = socket.run(served) => {}
             () = until_silent(&socket, self.protocols.ping_times.filter(|_| is_http2)) => {
                 tracing::debug!(%address, "closing a connection that does not respond to pings");
             }
         }
+    }
+
+    /// Waits until this member closes the connection, whatever still runs on it.
+    async fn until_closed(
+        &self,
+        connection: &Connection,
+        slot: &ConnectionSlot,
+        address: RemoteAddress,
+        own: &Shutdown,
+    ) {
+        tokio::select! {
+            biased;
+            () = until_passed(&connection.deadline) => {}
+            () = self.until_grace_ends(own) => {}
+            () = slot.until_rejected() => {
+                METRICS.refused("connections");
+                tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
+                own.draining.cancel();
+                own.closed.cancel();
+            }
+        }
+
+        // Watches, lists and snapshots that were under way end with `Unavailable` now.
+        tokio::time::sleep(FINAL_MESSAGES_MAX).await;
     }
 
     /// Waits until a stopping member ends the requests that still run. `own` has the tokens of

@@ -12,7 +12,7 @@
 use super::frames::{ACK, FrameHead, PING, WINDOW_UPDATE};
 
 /// The payload of the ping that the library sends with its first `GOAWAY`.
-const SHUTDOWN_PING: [u8; 8] = [0x0b, 0x7b, 0xa2, 0xf0, 0x8b, 0x9b, 0xfe, 0x54];
+pub(super) const SHUTDOWN_PING: [u8; 8] = [0x0b, 0x7b, 0xa2, 0xf0, 0x8b, 0x9b, 0xfe, 0x54];
 
 /// No extension of HTTP/2 uses this type.
 pub(super) const UNKNOWN_KIND: u8 = 0xef;
@@ -44,58 +44,5 @@ impl LateStreams {
         if self.matched_bytes == Some(SHUTDOWN_PING.len()) {
             self.last_stream.get_or_insert(newest_stream);
         }
-    }
-}
-
-#[tokio::test]
-async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
-    use api::limits::memory_budget::MemoryBudget;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    use super::frames::{HEADERS, PREFACE};
-    use super::opening::OpenedSocket;
-    use super::socket::ClientSocket;
-
-    let frame = |kind, flags, stream, payload: &[u8]| {
-        let length = u8::try_from(payload.len()).expect("it is short");
-        [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
-    };
-    let connection = |late_kind| {
-        let update = |kind, stream| frame(kind, 0, stream, &[0, 0, 0, 5]);
-        let frames = [
-            frame(PING, ACK, 0, b"any ping"),
-            frame(HEADERS, 4, 3, b""),
-            update(WINDOW_UPDATE, 3),
-            frame(PING, ACK, 0, &SHUTDOWN_PING),
-            frame(HEADERS, 4, 5, b""),
-            update(late_kind, 5),
-            update(WINDOW_UPDATE, 3),
-            update(WINDOW_UPDATE, 0),
-        ];
-        [PREFACE, &frames.concat()].concat()
-    };
-
-    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
-    let sent = connection(WINDOW_UPDATE);
-    for (piece_bytes, room) in (1..=sent.len()).flat_map(|it| (1..=12).map(move |room| (it, room)))
-    {
-        let (mut client, socket) = tokio::io::duplex(piece_bytes);
-        let opened = OpenedSocket { first_bytes: bytes::BytesMut::new(), socket };
-        let mut socket = ClientSocket::new(opened, MemoryBudget::default(), &limits);
-
-        let mut read = Vec::new();
-        let read_all = async {
-            let mut buffer = vec![0; if room == 12 { sent.len() } else { room }];
-            while let count @ 1.. = socket.read(&mut buffer).await? {
-                read.extend_from_slice(&buffer[..count]);
-            }
-            std::io::Result::Ok(())
-        };
-        let write = async {
-            client.write_all(&sent).await?;
-            client.shutdown().await
-        };
-        tokio::try_join!(write, read_all).expect("it is in memory");
-        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes} and {room}");
     }
 }

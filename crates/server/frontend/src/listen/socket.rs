@@ -39,6 +39,9 @@ const FREE_USELESS_FRAMES: u32 = 16;
 /// The most that is read only to see that a client lives: the window updates of a long download.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
 
+/// After a pause of this process, timers fire before the runtime knows which sockets have bytes.
+const LAST_LOOK: Duration = Duration::from_millis(20);
+
 #[derive(Debug)]
 pub(super) struct ClientSocket<S> {
     socket: S,
@@ -273,7 +276,7 @@ pub(super) async fn until_silent<S: AsyncRead + Unpin>(
     let mut last = socket.with_socket(|it| it.last_read);
     loop {
         // After a pause of this process, the ping is as late as the end of the first sleep.
-        let mut pauses = [interval.saturating_sub(last.elapsed()), timeout].into_iter();
+        let mut pauses = [interval.saturating_sub(last.elapsed()), timeout, LAST_LOOK].into_iter();
         let before = last;
         while last == before {
             let Some(pause) = pauses.next() else { return };
@@ -302,7 +305,7 @@ async fn any_byte_is_a_sign_of_life_even_if_the_library_does_not_read() {
     };
     let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(1) };
     tokio::join!(send, until_silent(&socket, Some(times)));
-    assert_eq!(begun.elapsed().as_secs(), 14);
+    assert_eq!(begun.elapsed().as_secs(), 13, "the last byte is seen after 9 s");
 
     let mut read = [0; 3];
     socket.read_exact(&mut read).await.expect("they have arrived");
@@ -342,4 +345,55 @@ async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
     assert_eq!(seconds_to_read(empty, 100_000).await, 0, "the burst");
     assert_eq!(seconds_to_read(empty, 5500).await, 5, "a new connection has no new burst");
     assert_eq!(seconds_to_read(useful, 100_000).await, 0);
+}
+
+#[tokio::test]
+async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::frames::{ACK, HEADERS, PING, PREFACE, WINDOW_UPDATE};
+    use super::late_streams::{SHUTDOWN_PING, UNKNOWN_KIND};
+
+    let frame = |kind, flags, stream, payload: &[u8]| {
+        let length = u8::try_from(payload.len()).expect("it is short");
+        [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
+    };
+    let connection = |late_kind| {
+        let update = |kind, stream| frame(kind, 0, stream, &[0, 0, 0, 5]);
+        let frames = [
+            frame(PING, ACK, 0, b"any ping"),
+            frame(HEADERS, 4, 3, b""),
+            update(WINDOW_UPDATE, 3),
+            frame(PING, ACK, 0, &SHUTDOWN_PING),
+            frame(HEADERS, 4, 5, b""),
+            update(late_kind, 5),
+            update(WINDOW_UPDATE, 3),
+            update(WINDOW_UPDATE, 0),
+        ];
+        [PREFACE, &frames.concat()].concat()
+    };
+
+    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
+    let sent = connection(WINDOW_UPDATE);
+    for (piece_bytes, room) in (1..=sent.len()).flat_map(|it| (1..=12).map(move |room| (it, room)))
+    {
+        let (mut client, socket) = tokio::io::duplex(piece_bytes);
+        let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
+        let mut socket = ClientSocket::new(opened, MemoryBudget::default(), &limits);
+
+        let mut read = Vec::new();
+        let read_all = async {
+            let mut buffer = vec![0; if room == 12 { sent.len() } else { room }];
+            while let count @ 1.. = socket.read(&mut buffer).await? {
+                read.extend_from_slice(&buffer[..count]);
+            }
+            std::io::Result::Ok(())
+        };
+        let write = async {
+            client.write_all(&sent).await?;
+            client.shutdown().await
+        };
+        tokio::try_join!(write, read_all).expect("it is in memory");
+        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes} and {room}");
+    }
 }
