@@ -14,9 +14,6 @@ use tokio::sync::mpsc;
 use super::compression::Compressor;
 use super::frames;
 
-/// Bytes of messages that wait on one connection to another member. Beyond, messages are dropped: raft sends them again.
-const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
-
 /// Messages to another member are sent together up to this size.
 const PEER_BODY_BYTES: usize = 256 << 10;
 
@@ -39,7 +36,8 @@ pub(super) struct LaneBody {
     compressor: Option<Compressor>,
 }
 
-/// `is_compressed` may change at any time. `share_bytes` limits the queue of a small member.
+/// `is_compressed` may change at any time. `share` limits the queue. It must hold all commands that
+/// the member accepts: Raft sends a dropped message again, but not a forwarded command.
 pub(super) fn new(
     sent_bytes: IntCounter,
     is_compressed: Arc<AtomicBool>,
@@ -54,7 +52,7 @@ impl LaneQueue {
     /// Queues a message; `false` if too much is waiting, or the connection has ended.
     pub(super) fn push(&self, message: Bytes) -> bool {
         let share_bytes = usize::try_from(self.share.max()).unwrap_or(usize::MAX);
-        if self.queued_bytes.load(Ordering::Relaxed) > share_bytes.min(PEER_QUEUE_BYTES_MAX) {
+        if self.queued_bytes.load(Ordering::Relaxed) > share_bytes {
             return false;
         }
         // Counted before it is queued: the body subtracts what it takes, maybe at once.
