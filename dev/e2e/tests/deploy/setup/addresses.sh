@@ -14,7 +14,7 @@ eventually is_healthy
 as ~/prod/clients/shop get /shop/a | contains 1
 
 machines 4 5
-CURRENT=4
+export CURRENT=4
 metastore setup cluster ~/six 'm4=fd00::4,m5=[fd00::5]'
 for number in 4 5; do on "$number" metastore setup install ~/six/"m$number.member"; done
 metastore setup client ~/six shop --prefix /shop/

@@ -51,7 +51,7 @@ done
 [[ -z $(find ~/prod -perm /077) && -z $(find "$TOP/1/etc/metastore" -type f -perm /027) ]]
 fails grep -r "$(<~/prod/data.key)" "$TOP"/*/log
 
-: Each member loses its data, and then its machine.
+: Each member loses first its data and later its machine.
 # The budget for repairs covers only the first of so many losses.
 is_repaired() { metastorectl repair allow "$1" --yes || true; metastorectl endpoint health --command-timeout=2s; }
 for number in 1 2 3; do
@@ -116,7 +116,7 @@ cp -r "$TOP/1/backups/metastore/m1" ~/backup
 for number in 1 2 3 4 6; do destroy "$number"; done
 
 machines 4 5 6
-CURRENT=4
+export CURRENT=4
 mkdir "$TOP/5/lib/metastore/data"
 on 5 mount -t tmpfs disk /var/lib/metastore/data
 follow_manual restore

@@ -23,7 +23,7 @@ ip link set switch up
 # `set -e` ignores a command after `!`.
 fails() { ! "$@"; }
 contains() { grep -- "$1" >&2; }
-rejects() { { ! "${@:2}"; } 2>&1 | contains "$1"; }
+rejects() { { if "${@:2}"; then exit 1; fi; } 2>&1 | contains "$1"; }
 
 eventually() {
     local deadline=$((SECONDS + 60))
