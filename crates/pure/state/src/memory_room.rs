@@ -173,9 +173,20 @@ impl MemoryPlanner {
         let older_bytes = (used_bytes + usage.older_keys_bytes).min(limit_bytes - reserve_bytes);
         let used_bytes = used_bytes.max(older_bytes) + usage.older_history_bytes;
 
-        let kept_bytes =
-            COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3);
-        limit_bytes.saturating_sub(used_bytes + kept_bytes)
+        limit_bytes.saturating_sub(used_bytes + self.compaction_bytes())
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        let reserve_bytes = self.limits.reserve_bytes;
+        COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3)
+    }
+
+    /// The use beyond which no new data is accepted. The end of leases needs the same buffers as
+    /// any deletion, unless they have few keys.
+    fn used_bytes_max(&self, leased_bytes: u64) -> u64 {
+        let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
+        let buffer_bytes = self.compaction_bytes().min(reserve_bytes / 2 + leased_bytes);
+        limit_bytes.saturating_sub(leased_bytes + buffer_bytes.max(reserve_bytes / 2))
     }
 
     pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
@@ -208,7 +219,7 @@ impl MemoryPlanner {
         // A reservation need not be in use, so it does not end an alarm.
         let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
         let lasting_bytes = used_bytes.saturating_sub(if is_full { 0 } else { traffic_bytes });
-        let used_bytes_max = (limit_bytes - reserve_bytes / 2).saturating_sub(usage.leased_bytes);
+        let used_bytes_max = self.used_bytes_max(usage.leased_bytes);
         let fitted_bytes = self.fitted_bytes.get_or_insert(data_bytes.min(capacity_bytes));
         if lasting_bytes <= limit_bytes - reserve_bytes {
             *fitted_bytes = data_bytes;
@@ -324,15 +335,15 @@ mod tests {
         let mut planner = planner(800 << 20, 80 << 20);
         let leased =
             |mib: u64| MemoryUsage { leased_bytes: mib << 20, ..usage(500 << 20, 400 << 20) };
-        let rooms = [(0, 260), (1000, 261), (2000, 261)];
+        let rooms = [(0, 252), (1000, 253), (2000, 253)];
         assert_eq!(
             rooms.map(|(now_ms, mib)| planner.plan(now_ms, leased(mib))),
             [Enough, Scarce, Full]
         );
 
-        let room = planner.plan_applying(leased(261), Prices::WITH_FILES);
+        let room = planner.plan_applying(leased(252), Prices::WITH_FILES);
         let for_deleting = |mib: u64| ApplyCost { leased_bytes: mib << 20, ..ApplyCost::default() };
-        assert_eq!([0, 261].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
+        assert_eq!([0, 252].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
     }
 
     #[test]
