@@ -30,6 +30,8 @@ use super::{newest_revision, not_a_copy};
 /// The interval in which the lag is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+const REPLACED: &str = "the source was restored or replaced during the migration";
+
 /// The hashes are compared after this many reports. To compute one, a member reads all its data.
 const REPORTS_PER_COMPARISON: u32 = 60;
 
@@ -287,7 +289,13 @@ impl Migration {
         self.is_interrupted = true;
         match events {
             Err(end) if end.is_gap => self.fill_gap(end.is_unwatched).await?,
-            events => self.target.replay(&self.source, &events?).await?,
+            events => {
+                let events = events?;
+
+                // A watcher resumes by itself, with whatever has taken the place of the source.
+                self.check_source_id().await?;
+                self.target.replay(&self.source, &events).await?;
+            }
         }
         self.is_interrupted = false;
         Ok(())
@@ -323,10 +331,18 @@ impl Migration {
     /// Returns the revision of the source. Fails if other data has taken its place, whose revisions do not continue the copy.
     async fn check_source(&self) -> Result<i64, Failure> {
         let newest = newest_revision(&self.source).await?;
-        if cluster_id(&self.source).await? != self.source_id || newest < self.target.revision() {
-            return Err(not_a_copy("the source was restored or replaced during the migration"));
+        self.check_source_id().await?;
+        if newest < self.target.revision() {
+            return Err(not_a_copy(REPLACED));
         }
         Ok(newest)
+    }
+
+    async fn check_source_id(&self) -> Result<(), Failure> {
+        match cluster_id(&self.source).await? == self.source_id {
+            true => Ok(()),
+            false => Err(not_a_copy(REPLACED)),
+        }
     }
 
     async fn report_lag(&mut self) -> Result<(), Failure> {
