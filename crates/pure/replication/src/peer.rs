@@ -129,6 +129,11 @@ pub(crate) fn begin_raft(message_bytes: usize) -> Vec<u8> {
 }
 
 impl PeerMessage {
+    /// Whether this encoded message holds forwarded commands, which nobody sends again.
+    pub fn has_commands(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&COMMANDS)
+    }
+
     pub fn encode(&self) -> Bytes {
         match self {
             PeerMessage::Consensus(ToConsensus::Raft(message)) => {

@@ -9,10 +9,15 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use prometheus::IntCounter;
+use replication::peer::PeerMessage;
 use tokio::sync::mpsc;
 
 use super::compression::Compressor;
 use super::frames;
+
+/// Bytes of messages that wait on one connection to another member. Beyond, Raft's messages are
+/// dropped, and it sends them again. Forwarded commands may fill the whole share.
+const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// Messages to another member are sent together up to this size.
 const PEER_BODY_BYTES: usize = 256 << 10;
@@ -36,8 +41,7 @@ pub(super) struct LaneBody {
     compressor: Option<Compressor>,
 }
 
-/// `is_compressed` may change at any time. `share` limits the queue. It must hold all commands that
-/// the member accepts: Raft sends a dropped message again, but not a forwarded command.
+/// `is_compressed` may change at any time. `share_bytes` limits the queue of a small member.
 pub(super) fn new(
     sent_bytes: IntCounter,
     is_compressed: Arc<AtomicBool>,
@@ -52,9 +56,14 @@ impl LaneQueue {
     /// Queues a message; `false` if too much is waiting, or the connection has ended.
     pub(super) fn push(&self, message: Bytes) -> bool {
         let share_bytes = usize::try_from(self.share.max()).unwrap_or(usize::MAX);
-        if self.queued_bytes.load(Ordering::Relaxed) > share_bytes {
+        let bytes_max = match PeerMessage::has_commands(&message) {
+            true => share_bytes,
+            false => share_bytes.min(PEER_QUEUE_BYTES_MAX),
+        };
+        if self.queued_bytes.load(Ordering::Relaxed) > bytes_max {
             return false;
         }
+
         // Counted before it is queued: the body subtracts what it takes, maybe at once.
         self.queued_bytes.fetch_add(message.len(), Ordering::Relaxed);
         self.messages.send(message).is_ok()
@@ -122,4 +131,18 @@ async fn a_chunk_of_several_messages_allocates_only_its_size() {
     let chunk = body.frame().await.expect("a frame").expect("no error").into_data().expect("data");
     let chunk = chunk.try_into_mut().expect("nobody else has it");
     assert_eq!(chunk.capacity(), chunk.len(), "the buffer has grown");
+}
+
+#[test]
+fn only_forwarded_commands_may_fill_a_large_share() {
+    use replication::peer::{ForwardedCommands, ToConsensus};
+    use state::{MemberId, Term};
+
+    let sent_bytes = IntCounter::new("sent", "Bytes.").expect("a valid name");
+    let (queue, _body) = new(sent_bytes, Arc::default(), admission::Budget::new(512 << 20));
+    assert!(queue.push(vec![0; PEER_QUEUE_BYTES_MAX + 1].into()));
+
+    let batch = ForwardedCommands { origin: MemberId(1), term: Term(1), commands: Vec::new() };
+    assert!(!queue.push(PeerMessage::Consensus(ToConsensus::Raft(Bytes::new())).encode()));
+    assert!(queue.push(PeerMessage::Consensus(ToConsensus::Commands(batch)).encode()));
 }
