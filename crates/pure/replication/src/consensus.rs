@@ -318,8 +318,8 @@ impl Consensus {
                 self.raw.report_unreachable(member.0);
             }
             ConsensusInput::Connected { from, handshake } => self.connected(from, handshake),
-            ConsensusInput::Recovery { from, recovery } => {
-                self.with_recovery(|it, log| it.take_recovery(log, from, recovery))?
+            ConsensusInput::Recoveries { from, recoveries } => {
+                self.with_recovery(|it, log| it.take_recoveries(log, from, &recoveries))?
             }
             ConsensusInput::RecoveryStep(step, recovery) => {
                 let record = self.writer.last_number() + 1;

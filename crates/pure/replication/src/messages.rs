@@ -19,7 +19,7 @@ use state::command::Principal;
 use state::engine::Engine;
 use state::members::MemberChange;
 use state::outcome::Refusal;
-use state::recovery::Recovery;
+use state::recovery::{Recoveries, Recovery};
 use state::repair::Cause;
 use state::state::StateError;
 use state::tenant::{AlarmChange, Tenant};
@@ -97,9 +97,9 @@ pub enum ConsensusInput {
     Unreachable(MemberId),
     /// Another member has connected, or has sent its report. It comes before the messages of that connection.
     Connected { from: MemberId, handshake: Handshake },
-    /// The report of `from` has this recovery. If it is confirmed, its survivors follow it, and any other member of an earlier epoch
-    /// stops.
-    Recovery { from: MemberId, recovery: Arc<Recovery> },
+    /// The report of `from` has these recoveries. The survivors of a confirmed one follow it, and
+    /// any other member of an earlier epoch stops.
+    Recoveries { from: MemberId, recoveries: Arc<Recoveries> },
     /// A request of a [`Procedure`](crate::recovery::Procedure). The position of this member shows the outcome.
     RecoveryStep(Step, Arc<Recovery>),
     /// The process of this member has ended: its machine refuses connections.

@@ -1,7 +1,5 @@
 //! Members connect to each other, exchange handshakes, and ask each other for reports before they start.
 
-use std::sync::Arc;
-
 use replication::messages::ConsensusInput;
 use replication::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
 use start_plan::{Flags, Founder, Reason, check_join};
@@ -74,13 +72,10 @@ impl Cluster {
                 self.consensus(to, ConsensusInput::Connected { from, handshake })?;
                 // A report may be outdated when it arrives.
                 let delay = self.delay(self.settings.network.late_ms);
-                let recoveries = self.tables_of(to).map(|tables| &tables.recoveries);
-                if let Some(recovery) = recoveries.and_then(|all| all.concerning(from)) {
-                    let recovery = Arc::new(recovery.clone());
-                    self.after(
-                        delay,
-                        Event::Report(run, ConsensusInput::Recovery { from: to, recovery }),
-                    );
+                let recoveries = self.tables_of(to).map(|tables| tables.recoveries.clone());
+                if let Some(recoveries) = recoveries.filter(|all| all.epoch() > 0) {
+                    let input = ConsensusInput::Recoveries { from: to, recoveries };
+                    self.after(delay, Event::Report(run, input));
                 }
                 self.after(delay, Event::Report(run, report));
                 Ok(())

@@ -247,9 +247,7 @@ impl Peers {
 
     /// Tells the consensus what the report of another member means for this one.
     pub(super) fn take_report(&self, from: MemberId, report: &ClusterReport) {
-        if let Some(recovery) = report.recoveries.concerning(self.0.member) {
-            self.report(ConsensusInput::Recovery { from, recovery: Arc::new(recovery.clone()) });
-        }
+        self.report(ConsensusInput::Recoveries { from, recoveries: report.recoveries.clone() });
         self.report(ConsensusInput::Connected {
             from,
             handshake: report.handshake(from, self.0.member),

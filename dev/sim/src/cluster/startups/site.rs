@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -230,11 +229,9 @@ impl Site {
                 if self.listener_of(from) == Some(at) {
                     self.feed(other, ConsensusInput::Connected { from, handshake })?;
                 }
-                if let Some(recovery) = report.recoveries.concerning(from) {
-                    self.feed(
-                        at,
-                        ConsensusInput::Recovery { from: to, recovery: Arc::new(recovery.clone()) },
-                    )?;
+                if report.recoveries.epoch() > 0 {
+                    let recoveries = report.recoveries;
+                    self.feed(at, ConsensusInput::Recoveries { from: to, recoveries })?;
                 }
                 self.drive(at, connected)
             }

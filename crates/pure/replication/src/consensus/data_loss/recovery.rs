@@ -23,7 +23,7 @@ mod attempt;
 use std::sync::Arc;
 
 use state::mutants::{self, Mutant};
-use state::recovery::Recovery;
+use state::recovery::{Recoveries, Recovery};
 use state::repair::{DirectoryId, Registration};
 use state::{MemberId, Term};
 
@@ -57,25 +57,25 @@ impl Recovering {
         self.next_directory.map(Fatal::StartOver).map_or(Ok(()), Err)
     }
 
-    /// See [`ConsensusInput::Recovery`](crate::messages::ConsensusInput::Recovery).
-    pub(crate) fn take_recovery(
+    /// See [`ConsensusInput::Recoveries`](crate::messages::ConsensusInput::Recoveries).
+    pub(crate) fn take_recoveries(
         &mut self,
         log: LogView<'_>,
         from: MemberId,
-        recovery: Arc<Recovery>,
+        reported: &Recoveries,
     ) -> Result<(), Superseded> {
         let member = log.member();
-        if !admit::is_valid_number(recovery.term) {
-            return Ok(());
-        }
-        let is_survivor = self.is_survivor_of(log, &recovery) && recovery.source != member.0;
+        let recovery = reported.concerning(member).filter(|it| admit::is_valid_number(it.term));
+        let Some(recovery) = recovery else { return Ok(()) };
+
+        let is_survivor = self.is_survivor_of(log, recovery) && recovery.source != member.0;
         if is_survivor && (recovery.is_confirmed || mutants::is(Mutant::AttemptNeverExpires)) {
-            self.enter_lineage(log, recovery);
+            self.enter_lineage(log, Arc::new(recovery.clone()));
         } else if recovery.is_confirmed
             && log.is_member(from)
-            && self.is_superseded_by(log, &recovery)
+            && self.is_superseded_by(log, recovery, reported)
         {
-            return Err(Superseded { member, recovery });
+            return Err(Superseded { member, recovery: Arc::new(recovery.clone()) });
         }
         Ok(())
     }
@@ -109,8 +109,13 @@ impl Recovering {
         })
     }
 
-    /// Whether a confirmed recovery ends the history of this member.
-    fn is_superseded_by(&self, log: LogView<'_>, recovery: &Recovery) -> bool {
+    /// Whether a confirmed recovery, which is one of `reported`, ends the history of this member.
+    fn is_superseded_by(
+        &self,
+        log: LogView<'_>,
+        recovery: &Recovery,
+        reported: &Recoveries,
+    ) -> bool {
         let lineage = Term(recovery.term).lineage();
         if lineage == log.lineage() {
             // The source has forgotten its first attempt in a crash, and has made the second without this member.
@@ -119,7 +124,8 @@ impl Recovering {
         let recoveries = log.tables().map(|tables| &tables.recoveries);
         match recoveries.and_then(|recoveries| Some((recoveries, recoveries.all.last()?))) {
             Some((all, own)) if all.term().lineage() == log.lineage() => {
-                !all.has_lineage(lineage) && recovery.outranks(own)
+                let follows_own = reported.has_lineage(log.lineage());
+                !all.has_lineage(lineage) && (follows_own || recovery.outranks(own))
             }
             // The applier is behind, and will tell which recovery this member is of.
             _ if log.lineage() > 0 && !log.waits_for_recovery() => false,

@@ -39,7 +39,12 @@ fn tables_after(recovery: Recovery) -> Tables {
 
 /// Gives it to the member, and returns whether that stops.
 fn stops(member: &mut Member, recovery: Recovery) -> bool {
-    let input = ConsensusInput::Recovery { from: MemberId(2), recovery: Arc::new(recovery) };
+    stops_after(member, vec![recovery])
+}
+
+fn stops_after(member: &mut Member, all: Vec<Recovery>) -> bool {
+    let recoveries = Arc::new(Recoveries { all });
+    let input = ConsensusInput::Recoveries { from: MemberId(2), recoveries };
     let mut inbox = [input].into();
     let turn = member.consensus.turn(1, &mut inbox, &mut |output| {
         if let replication::messages::ConsensusOutput::Append(write) = output {
@@ -82,6 +87,19 @@ fn of_two_rival_recoveries_the_later_one_continues_whatever_their_lineages() {
     assert!(!stops(&mut later, recovery(2, &[3, 1])));
     assert_eq!(Term(later.term()).lineage(), 1, "it does not follow either");
     assert!(stops(&mut source(2), recovery(1, &[2])));
+}
+
+#[test]
+fn a_later_recovery_stops_a_lost_member_although_its_source_has_joined_since_the_earlier_one() {
+    let earlier = recovery(1, &[2, 1]);
+    let later = Recovery { epoch: 2, ..recovery(2, &[4, 2]) };
+
+    let mut member = Member::of(3, 2);
+    step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[2, 1]));
+    member.take(ConsensusInput::Tables(Arc::new(tables_after(earlier.clone()))));
+
+    assert!(!stops(&mut member, later.clone()), "as a rival, it has counted on the other source");
+    assert!(stops_after(&mut member, vec![earlier, later]));
 }
 
 #[test]
