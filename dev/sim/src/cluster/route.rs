@@ -180,6 +180,7 @@ impl Cluster {
                 match self.network.thin.as_mut().filter(|it| it.to == to && lane == PeerLane::Log) {
                     Some(link) => {
                         let delay_ms = link.send(self.now_ms, message.len() as u64);
+                        tracing::trace!(%to, delay_ms, bytes = message.len(), "thin link");
                         self.after(delay_ms, Event::Message { from: id, to, message });
                     }
                     None => self.send(id, to, message),

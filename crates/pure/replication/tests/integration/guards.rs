@@ -1082,3 +1082,16 @@ fn a_leader_keeps_its_log_for_a_slow_member_but_not_for_a_dead_one() {
     let kept_bytes = log_bytes_after(replication::limits::SILENT_MEMBER_ELECTIONS - 2);
     assert!(log_bytes_after(4) < kept_bytes / 2);
 }
+
+#[test]
+fn a_follower_takes_the_new_entries_of_an_append_that_begins_with_committed_ones() {
+    let mut member = Member::of(3, 2);
+    member.receive(&append(3, 2, (3, 1), &[(4, 2)], 4));
+    member.settle();
+
+    member.receive(&append(3, 2, (3, 1), &[(4, 2), (5, 2), (6, 2)], 4));
+    member.settle();
+
+    let responses = member.sent(MessageType::MsgAppendResponse);
+    assert_eq!(responses.last().map(|it| (it.reject, it.index)), Some((false, 6)));
+}

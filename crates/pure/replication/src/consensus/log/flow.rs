@@ -91,3 +91,17 @@ impl Flow {
         self.followers.entry(follower).or_default()
     }
 }
+
+/// Lets an append begin after the entries that this follower has committed. Raft would drop all of
+/// it, and the new entries would cross the link again.
+pub(crate) fn skip_committed(raft: &Raft<RaftStorage>, append: &mut Message) {
+    let committed = raft.raft_log.committed;
+    let mut new_entries = append.entries.iter().skip_while(|entry| entry.index != committed);
+    let Some(term) = new_entries.next().map(|entry| entry.term) else { return };
+
+    if new_entries.next().is_some() && raft.raft_log.match_term(committed, term) {
+        append.entries.retain(|entry| entry.index > committed);
+        append.index = committed;
+        append.log_term = term;
+    }
+}

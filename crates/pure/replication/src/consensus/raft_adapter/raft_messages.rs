@@ -8,6 +8,7 @@ use super::wire::{self, Message, MessageType};
 use crate::consensus::Consensus;
 use crate::consensus::data_loss::repair::evidence::Evidence;
 use crate::consensus::data_loss::repair::notes::Notes;
+use crate::consensus::log::flow;
 use crate::identity::Outdated;
 use crate::messages::Fatal;
 
@@ -83,7 +84,10 @@ impl Consensus {
         }
         let is_empty_append = kind == MessageType::MsgAppend && message.entries.is_empty();
         match kind {
-            MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
+            MessageType::MsgAppend => {
+                self.leave_out_new_entries(&mut message);
+                flow::skip_committed(&self.raw.raft, &mut message);
+            }
             MessageType::MsgHeartbeat => self.unlogged_time.leader_is_active(),
             MessageType::MsgHeartbeatResponse => self.note_heartbeat_response(from),
             MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
