@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use serde_json::Value;
 
 use crate::address::{self, Member};
 use crate::client::folder;
@@ -13,6 +14,9 @@ use crate::files::{self, quoted};
 use crate::program;
 
 const DEFAULT_BACKUP_STORE: &str = "/var/backups/metastore";
+
+/// So many cluster directories of one name get a context.
+const CONTEXT_NUMBER_MAX: u32 = 100;
 
 /// Writes the secrets of a cluster to a directory, with one file for each member.
 ///
@@ -124,19 +128,34 @@ fn check_store(store: &str) -> Result<()> {
 
 /// Lets `metastorectl` reach the cluster as root, and says so. The files are complete without that.
 fn save_context(directory: &Directory) -> String {
-    let name = directory.path.file_name().map(Path::new).unwrap_or(&directory.path);
-    let name = name.to_string_lossy();
     let root = directory.client_folder(ROOT);
+    let options = folder::options(directory, &root);
 
-    let saved = program::metastore(["ctl", "use"]).and_then(|mut command| {
-        program::run(command.args(folder::options(directory, &root)).args(["--", &name]), "")
+    let saved = context_name(directory, &root).and_then(|name| {
+        let mut command = program::metastore(["ctl", "use"])?;
+        program::run(command.args(options).args(["--", &name]), "").map(|_| name)
     });
     match saved {
-        Ok(_) => format!("`metastorectl` now uses this cluster, by the context {name}."),
+        Ok(name) => format!("`metastorectl` now uses this cluster, by the context {name}."),
         Err(error) => format!(
             "No context was saved for `metastorectl` ({error:#}). Run `cd {} && . ./{}` instead.",
             quoted(&root),
             folder::VARIABLES
         ),
     }
+}
+
+/// The name of the directory, with a number if that is the context of another cluster.
+fn context_name(directory: &Directory, root: &Path) -> Result<String> {
+    let listed = program::run(&mut program::metastore(["ctl", "use", "--write-out=json"])?, "")?;
+    let listed: Value = serde_json::from_str(&listed)?;
+    let is_free = |name: &String| match &listed["contexts"][name] {
+        Value::Null => name != "default",
+        options => options["cert"].as_str().is_some_and(|it| Path::new(it).starts_with(root)),
+    };
+
+    let name = directory.path.file_name().unwrap_or_default().to_string_lossy();
+    let numbered = (2..=CONTEXT_NUMBER_MAX).map(|number| format!("{name}-{number}"));
+    let mut names = std::iter::once(name.to_string()).chain(numbered);
+    names.find(is_free).context("all its names are taken")
 }

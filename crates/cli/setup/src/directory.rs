@@ -163,7 +163,9 @@ impl Directory {
             let file = files::quoted(self.member_file(name));
             format!("  ssh root@{host} metastore setup install -{options} < {file}\n")
         };
-        self.state.members.iter().map(command).collect()
+        let commands: String = self.state.members.iter().map(command).collect();
+
+        commands + "On a machine without systemd, add --directory DIRECTORY --no-start.\n"
     }
 }
 

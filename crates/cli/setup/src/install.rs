@@ -123,7 +123,8 @@ impl Install {
         );
         ensure!(
             self.no_start || Path::new("/run/systemd/system").is_dir(),
-            "this machine does not run systemd: add --no-start"
+            "this machine does not run systemd: add --no-start, and --directory unless the package \
+             is installed"
         );
 
         let directory = self.directory.as_ref().map(std::path::absolute).transpose()?;
@@ -167,11 +168,14 @@ impl Install {
         files::remove(restored)?;
 
         let MemberFile { own, members, token, .. } = &target.file;
+        let token_file = staged.join("token");
+        files::write(&token_file, token)?;
+
         let key_folder = if installed.is_some() { &target.directory } else { staged };
         let mut command = program::metastore(["snapshot", "restore"])?;
         command.arg(from).arg("--data-dir").arg(restored);
         command.arg("--encryption-key-file").arg(key_folder.join(KEY_FILE));
-        command.args(["--name", &own.name, "--initial-cluster-token", token]);
+        command.args(["--name", &own.name, "--initial-cluster-token-file"]).arg(token_file);
         command.args(["--initial-cluster", &address::initial_cluster(members)]);
         command.args(["--initial-advertise-peer-urls", &own.url(address::PEER_PORT)]);
         command.args(["--bump-revision", BUMPED_REVISIONS, "--mark-compacted"]);

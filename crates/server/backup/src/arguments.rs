@@ -35,6 +35,9 @@ pub(crate) const MEMBER_FLAGS: [&str; 8] = [
     "max-memory-bytes",
 ];
 
+/// The flag of a restore that keeps `initial-cluster-token` out of the list of processes.
+pub(crate) const TOKEN_FILE_FLAG: &str = "initial-cluster-token-file";
+
 /// The flags that choose a state in a store of scheduled backups.
 pub(crate) const STORE_FLAGS: [&str; 4] = ["revision", "time", "branch", "from-cluster"];
 
@@ -58,7 +61,7 @@ fn definition() -> Command {
     let (common, keys, s3) = (&["write-out", "timeout"], &KEY_FLAGS, &StoreTimeouts::FLAGS);
     let restore = |name| {
         let sources = &["from-snapshot", "from-data-dir", "from-wal-dir"];
-        let others = &[SKIP_FLAG, "bump-revision", "initial-memory-map-size"];
+        let others = &[SKIP_FLAG, TOKEN_FILE_FLAG, "bump-revision", "initial-memory-map-size"];
         let switches = &["dry-run", "skip-hash-check", "skip-existing", "mark-compacted", "follow"];
         command(name, &[sources, &STORE_FLAGS, others, common, &MEMBER_FLAGS, keys, s3], switches)
     };

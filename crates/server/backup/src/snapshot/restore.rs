@@ -29,7 +29,7 @@ use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
 use super::write_out::Report;
-use crate::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
+use crate::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS, TOKEN_FILE_FLAG};
 
 pub(crate) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
     run(arguments, &Source::at(arguments.only_file("snapshot restore")?, arguments)?)
@@ -41,7 +41,9 @@ pub(crate) fn import(arguments: &Arguments) -> Result<String> {
 
 fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     let (bump, skipped) = (revision_bump(arguments)?, arguments.skipped_keyspaces()?);
-    let config = arguments.config(&[&MEMBER_FLAGS[..], &KEY_FLAGS].concat(), &[])?.config;
+    let token = arguments.get(TOKEN_FILE_FLAG).map(token_flag).transpose()?;
+    let names = [&MEMBER_FLAGS[..], &KEY_FLAGS].concat();
+    let config = arguments.config(&names, token.as_deref().as_slice())?.config;
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
     let is_dry_run = arguments.is_on("dry-run");
     // Everything that can fail before the backup is read, which may take long.
@@ -70,6 +72,14 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     let is_unattended = arguments.is_on("skip-existing");
     let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run, is_unattended };
     Ok(write_data_dir(&config, &opened, plan, &mut report)?.output(arguments))
+}
+
+fn token_flag(path: &str) -> Result<String> {
+    let file = std::fs::read(path).with_context(|| format!("read {path}"))?;
+    let text = conventions::text_file::decode(file).with_context(|| format!("read {path}"))?;
+
+    ensure!(!text.trim().is_empty(), "{path} has no token");
+    Ok(format!("--initial-cluster-token={}", text.trim()))
 }
 
 /// How a data directory is made of a backup.
