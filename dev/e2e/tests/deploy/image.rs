@@ -19,6 +19,10 @@ use crate::container::{Container, succeed};
 const OUR_VOLUME: &str = "/var/lib/metastore";
 const ETCD_VOLUME: &str = "/var/lib/etcd";
 
+/// Its filter answers these system calls with `EPERM` instead of `ENOSYS`.
+const UNKNOWN_TO_OLD_DOCKER: [&str; 6] =
+    ["clone3", "close_range", "epoll_pwait2", "faccessat2", "openat2", "rseq"];
+
 /// The default command of the first released image.
 const RELEASED_COMMAND: &str = "metastore --data-dir=/var/lib/metastore/data \
     --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://localhost:2379";
@@ -55,6 +59,27 @@ fn a_restricted_member_sees_its_memory_limit_and_keeps_its_data() {
         succeed(member.runc("kill").arg("KILL"));
         member.process.wait().expect("it ends");
         assert_order_and_stop(bundle.serve());
+    }
+}
+
+#[test]
+fn it_runs_under_the_filter_of_docker_before_20_10_10() {
+    let Some(image) = Image::assemble() else { return };
+    let rule = json!({"names": UNKNOWN_TO_OLD_DOCKER, "action": "SCMP_ACT_ERRNO", "errnoRet": 1});
+    let filter = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]});
+
+    // Without `no_new_privileges`, only a privileged process may add a filter of its own.
+    for (engine, no_new_privileges) in [("memory", false), ("rocksdb", true)] {
+        let bundle = image.bundle();
+        bundle.restrict(1234).volume(engine, OUR_VOLUME).variable("METASTORE_ENGINE", engine);
+        bundle.edit(|config| {
+            config["linux"]["seccomp"] = filter.clone();
+            config["process"]["noNewPrivileges"] = no_new_privileges.into();
+        });
+
+        let member = bundle.serve();
+        exec(&member, "etcdctl put order 17");
+        assert_order_and_stop(member);
     }
 }
 
