@@ -68,7 +68,7 @@ const SHARED_WRITES: &str = "test(/^counts::a_get_takes_no_shared_lock_/)";
 const SANITIZERS: &str = "test(/^fuzz::tests::sanitized::/)";
 const PACKAGES: &str = "(package(e2e) & test(/^(image|packages::booted|portable)::/))";
 const UPGRADES: &str = "test(/^cluster::upgrade::|^drill::an_upgraded_cluster_\
-    |^pods::upgrades::a_release_of_the_first_chart_/)";
+    |^pods::upgrades::a_release_of_the_first_chart_|^setup::the_previous_release_/)";
 
 /// See `state::testing::search_scale`.
 const SEARCH_SCALE: &str = "METASTORE_SEARCH_SCALE";
@@ -89,6 +89,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "rust"],
     &["crates/server/console/browser/install"],
     &["scripts/install-kube-apiserver"],
+    &["scripts/release/build-nfpm"],
 ];
 
 /// The same for the tests of upgrades, which only `test-all` runs.
@@ -96,6 +97,7 @@ const OLDER_RELEASES: &[&[&str]] = &[
     &["scripts/release/build-earlier", "ca0a8d4"],
     &["scripts/release/build-earlier", "741b8fbc"],
     &["scripts/release/build-earlier", "d3c248cd"],
+    &["scripts/release/build-earlier", "bc060651"],
 ];
 
 fn product(suite: &mut Suite<'_>) -> anyhow::Result<()> {

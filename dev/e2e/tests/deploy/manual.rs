@@ -3,6 +3,6 @@
 mod docs;
 mod envtest;
 mod first_program;
-mod go;
+pub(crate) mod go;
 mod machines;
 pub(crate) mod markdown;

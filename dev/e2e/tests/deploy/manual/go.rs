@@ -5,7 +5,7 @@ use std::process::Command;
 use testkit::programs::{metastore, skipped};
 
 /// A shell that finds Go and the server of this build. `None` means that the test is skipped.
-pub(super) fn shell() -> Option<Command> {
+pub(crate) fn shell() -> Option<Command> {
     let programs = metastore().parent().expect("it is in a directory");
     let path = std::env::var("PATH").unwrap_or_default();
     let path = format!("{}:{path}:/usr/local/go/bin:/usr/lib/go/bin", programs.display());

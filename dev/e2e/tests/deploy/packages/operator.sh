@@ -3,6 +3,8 @@
 set -euxo pipefail
 trap 'journalctl --no-pager --lines=60 >&2' EXIT
 cd /packages || exit
+# shellcheck source=/dev/null
+. /tests/checks.sh
 export ETCDCTL_COMMAND_TIMEOUT=60s
 
 apt() { apt-get --yes "$@"; }
@@ -11,18 +13,6 @@ rpm() { command rpm --nodeps "$@"; }
 editor() { test -f "$1"; }
 vi() { editor "$1"; }
 follow_manual() { eval "$(<"/manual/$1")"; }
-
-# `set -e` ignores a command after `!`.
-fails() { ! "$@"; }
-contains() { grep -- "$1" >&2; }
-
-eventually() {
-    local deadline=$((SECONDS + 60))
-    until "$@"; do
-        ((SECONDS < deadline))
-        sleep 0.2
-    done
-}
 
 pid() { systemctl show --property=MainPID --value "$1"; }
 is() { [[ $(systemctl is-active "$1") = "$2" ]]; }

@@ -31,7 +31,7 @@ without_directory() { rm -rf ~/prod; }
 has_directory() { is_signed ~/prod/clients/root && contains "$(<~/prod/data.key)" <~/prod/m1.member; }
 kill_and_repeat without_directory has_directory cluster ~/prod m1=10.0.0.1
 
-without_member() { rm -rf "$TOP"/1/{etc/metastore/{pki,data.key,metastore.yaml},lib/metastore/data}; }
+without_member() { rm -rf "$TOP"/1/{etc/metastore/{pki,data.key,metastore.yaml},var/lib/metastore/data}; }
 has_member() { metastore config check --config-file /etc/metastore/metastore.yaml; }
 kill_and_repeat without_member has_member install ~/prod/m1.member --no-start
 

@@ -4,40 +4,25 @@
 machines 1 2 3
 follow_manual setup
 shop=$TOP/app/shop
-
-write() {
-    set +x
-    for number in {1..5000}; do
-        [ ! -e "$TOP/enough" ] || return 0
-        CURRENT=6 as "$shop" put "/shop/$number" a >/dev/null 2>&1 && echo "/shop/$number" >>"$TOP/acknowledged"
-        sleep 0.2
-    done
-}
-has_all_writes() {
-    metastorectl get --prefix /shop/ --keys-only >"$TOP/keys" && [ -s "$TOP/acknowledged" ] &&
-        fails grep -vxFf "$TOP/keys" "$TOP/acknowledged"
-}
-machines 6
-write &
-writer=$!
+pki=$TOP/1/etc/metastore/pki
+start_writer
 
 : The application reaches only its prefix, and no peer port.
 as "$shop" put /shop/a 1
 rejects 'permission denied' as "$shop" put /other 1
 rejects 'permission denied' as "$shop" user list
-ask() { on 1 curl -fsS --max-time 20 --cacert "$1" --cert "$shop/client.crt" --key "$shop/client.key" "$2"; }
+ask() { curl -fsS --max-time 20 --cacert "$1" --cert "$shop/client.crt" --key "$shop/client.key" "$2"; }
 ask "$shop/ca.crt" https://10.0.0.2:2379/version
-fails ask /etc/metastore/pki/members-ca.crt https://10.0.0.2:2380/version
+fails ask "$pki/members-ca.crt" https://10.0.0.2:2380/version
 
 : The gateway takes a client with a password.
 metastore setup client ~/prod web --prefix /web/ --password
 web=~/prod/clients/web
 as "$web" put /web/a 1
-on 1 curl -fsS --cacert "$web/ca.crt" --cert "$web/client.crt" --key "$web/client.key" \
+curl -fsS --cacert "$web/ca.crt" --cert "$web/client.crt" --key "$web/client.key" \
     -d "{\"name\":\"web\",\"password\":\"$(<"$web/password")\"}" https://10.0.0.1:2379/v3/auth/authenticate | contains token
 
 : Certificates pass strict checks at any date.
-pki=$TOP/1/etc/metastore/pki
 for seconds in 1 4102444800; do
     verify() { openssl verify -x509_strict -attime "$seconds" -crl_check -CRLfile "$pki/revoked.crl" -purpose "$1" -CAfile "$2" "$3"; }
     verify sslserver "$pki/clients-ca.crt" "$pki/server.crt"
@@ -48,16 +33,15 @@ done
 
 : Secrets stay where they belong.
 [[ $(grep -o 'BEGIN PRIVATE KEY' ~/prod/m2.member | wc -l) = 2 ]]
-[[ -z $(find ~/prod -perm /077) && -z $(find "$TOP/1/etc/metastore" -type f -perm /027) ]]
-fails grep -r "$(<~/prod/data.key)" "$TOP"/*/log
+[[ -z $(find ~/prod -perm /077) && -z $(find "$TOP/1/etc/metastore/" -type f -perm /027) ]]
+for number in 1 2 3; do fails has_logged "$number" "$(<~/prod/data.key)"; done
 
 : Each member loses first its data and later its machine.
 # The budget for repairs covers only the first of so many losses.
 is_repaired() { metastorectl repair allow "$1" --yes || true; metastorectl endpoint health --command-timeout=2s; }
 for number in 1 2 3; do
-    on "$number" systemctl kill
-    rm -r "$TOP/$number/lib/metastore/data"
-    on "$number" systemctl start
+    lose_data "$number"
+    restart "$number"
     eventually is_repaired "m$number"
 done
 destroy 2
@@ -73,10 +57,16 @@ eventually eval "$(grep 'member apply' said) --yes"
 eventually is_healthy
 eval "$(grep 'setup revoke' said)"
 for number in 1 2 4; do install_on "$number"; done
-as_m3() { on 3 curl -fsS --max-time 20 --cacert /etc/metastore/pki/members-ca.crt --cert /etc/metastore/pki/peer.crt \
-    --key /etc/metastore/pki/peer.key https://10.0.0.1:2380/version; }
+as_m3() {
+    local pki=$TOP/3/etc/metastore/pki
+    nsenter --target "${PIDS[3]}" --net curl -fsS --max-time 20 --cacert "$pki/members-ca.crt" \
+        --cert "$pki/peer.crt" --key "$pki/peer.key" https://10.0.0.1:2380/version
+}
 eventually fails as_m3
-contains 'was revoked' <"$TOP/1/log"
+eventually has_logged 1 'was revoked'
+restart 3
+writer_goes_on
+metastorectl member list | fails contains m3
 
 : A revoked client is locked out.
 cp -r "$web" "$TOP/app"
@@ -95,29 +85,29 @@ etc=$TOP/1/etc/metastore
 key=$(openssl rand -hex 32)
 sed -i "1i $key" "$etc/data.key"
 echo 'quota-backend-bytes: 1GiB' >>"$etc/metastore.yaml"
-eventually grep 'new encryption key' "$TOP/1/log"
+eventually has_logged 1 'new encryption key'
 install_on 1 | contains 'has a newer key'
 echo "$key" >~/prod/data.key
 metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m4=10.0.0.4
 [[ $(wc -l <~/prod/data.key) = 2 ]]
 install_on 1 | fails contains Warning
 contains 1GiB <"$etc/metastore.yaml"
-on 1 systemctl restart
+service 1 restart
 eventually is_healthy
 
 : New machines restore from only the cluster directory and a backup.
-touch "$TOP/enough"
-wait "$writer"
+writer_goes_on
+stop_writer
 eventually has_all_writes
 revision=$(metastorectl get a -w fields | awk '/"Revision"/ { print $3 }')
 eventually metastore snapshot restore /var/backups/metastore/m1 --encryption-key-file /etc/metastore/data.key \
     --revision "$revision" --data-dir trial --dry-run
-cp -r "$TOP/1/backups/metastore/m1" ~/backup
-for number in 1 2 3 4 6; do destroy "$number"; done
+cp -r "$TOP/1/var/backups/metastore/m1" ~/backup
+for number in 1 2 3 4; do destroy "$number"; done
 
 machines 4 5 6
 export CURRENT=4
-mkdir "$TOP/5/lib/metastore/data"
+mkdir "$TOP/5/var/lib/metastore/data"
 on 5 mount -t tmpfs disk /var/lib/metastore/data
 follow_manual restore
 eventually is_healthy

@@ -1,73 +1,57 @@
 # shellcheck shell=bash
-# Machines 1 to 6, at 10.0.0.N and fd00::N. The shell works on one of them, and shares its home.
+# Machines 1 to 6, at 10.0.0.N and fd00::N, with their files in $TOP/N. The shell types on one of
+# them, and shares its home with all. Its own network is that of the applications.
 set -euxo pipefail
 TOP=$PWD
-trap 'tail -n 15 "$TOP"/*/log >&2 || true' EXIT
+trap 'end_machines' EXIT
 chmod 755 "$TOP"
 export HOME=$TOP/home PATH=$TOP/bin:$PATH
 unset "${!ETCD@}" "${!XDG_@}"
-mkdir home bin app vault
-declare -A HOLDERS
+mkdir home homes bin app vault
+declare -A PIDS
 CURRENT=1
 
-# The user metastore may lack the right to follow the path of the build.
-touch bin/metastore
-mount --bind "$PROGRAM" bin/metastore
-ln -s metastore bin/metastorectl
-cp "$HERE/systemctl" bin
+# These define create, enter, apt, upgrade, program_of, log_of and remove.
+# shellcheck source=/dev/null
+. "$HERE/$KIND.sh"
+# shellcheck source=/dev/null
+. "$HERE/../packages/checks.sh"
+
+{ echo '127.0.0.1 localhost' && printf '10.0.0.%s db%s.example.com\n' 1 1 2 2 3 3; } >hosts
+mount --bind hosts /etc/hosts
 
 ip link set lo up
 ip link add switch type bridge
+ip address add 10.0.0.100/24 dev switch
+ip address add fd00::100/64 dev switch nodad
 ip link set switch up
 
-# `set -e` ignores a command after `!`.
-fails() { ! "$@"; }
-contains() { grep -- "$1" >&2; }
 rejects() { { if "${@:2}"; then exit 1; fi; } 2>&1 | contains "$1"; }
-
-eventually() {
-    local deadline=$((SECONDS + 60))
-    until "$@"; do
-        ((SECONDS < deadline))
-        sleep 0.2
-    done
-}
+has_logged() { log_of "$1" | contains "$2"; }
 
 boot() {
-    local root=$TOP/$1
-    mkdir -p "$root"/{etc,lib,backups,run/systemd/system,home}
-    cp -L /etc/{passwd,group,hosts,ld.so.cache} "$root/etc"
-    cp -a /etc/alternatives "$root/etc"
-    printf '10.0.0.%s db%s.example.com\n' 1 1 2 2 3 3 >>"$root/etc/hosts"
+    mkdir "$TOP/$1" "$TOP/homes/$1"
+    create "$1"
+    cp /etc/hosts "$TOP/$1/etc"
 
-    # shellcheck disable=SC2016 # The inner shell expands it.
-    unshare --net --mount sh -ec 'for at in etc var/lib var/backups run; do mount --bind "$0/${at#var/}" /$at; done
-        touch /run/booted; exec sleep 1000' "$root" &
-    HOLDERS[$1]=$!
-    eventually test -e "$root/run/booted"
-
-    ip link add "port$1" type veth peer name eth0 netns "${HOLDERS[$1]}"
+    ip link add "port$1" type veth peer name eth0 address "02:00:00:00:00:0$1" netns "${PIDS[$1]}"
     ip link set "port$1" master switch up
-    on "$1" sh -ec "ip link set lo up; ip address add 10.0.0.$1/24 dev eth0
-        ip address add fd00::$1/64 dev eth0 nodad; ip link set eth0 up"
+    network_of "$1" link set lo up
+    network_of "$1" address add "10.0.0.$1/24" dev eth0
+    network_of "$1" address add "fd00::$1/64" dev eth0 nodad
+    network_of "$1" link set eth0 up
 }
 
-on() { nsenter --target "${HOLDERS[$1]}" --net --mount --wd="$TOP/$1/home" env LOG="$TOP/$1/log" "${@:2}"; }
+network_of() { nsenter --target "${PIDS[$1]}" --net ip "${@:2}"; }
+on() { enter "$1" env --chdir="$TOP/homes/$1" "${@:2}"; }
 
-apt() {
-    local etc=$TOP/$CURRENT/etc
-    echo 'metastore:x:900:900::/var/lib/metastore:/bin/false' >>"$etc/passwd"
-    echo 'metastore:x:900:' >>"$etc/group"
-    install -D -m 644 "$CHECKOUT/deploy/systemd/metastore.yaml" "$etc/metastore/metastore.yaml"
-    install -d -o 900 -g 900 -m 700 "$TOP/$CURRENT/lib/metastore"
-}
 metastore() { on "$CURRENT" metastore "$@"; }
 metastorectl() { on "$CURRENT" metastorectl --command-timeout=20s "$@"; }
 ssh() { on "${1##*.}" "${@:2}"; }
 scp() {
     local host=${3%:}
     case $host in
-    10.*) cp -r "$2" "$TOP/${host##*.}/home" ;;
+    10.*) cp -r "$2" "$TOP/homes/${host##*.}" ;;
     *) cp -r "$2" "$TOP/$host" ;;
     esac
 }
@@ -83,16 +67,61 @@ machines() {
     done
 }
 
+# The machine is gone at once, with its disk.
 destroy() {
-    on "$1" systemctl kill
     ip link delete "port$1"
-    kill "${HOLDERS[$1]}"
-    rm -rf "${TOP:?}/$1"
+    remove "$1"
+    rm -rf "${TOP:?}/$1" "$TOP/homes/$1"
+    unset "PIDS[$1]"
 }
 
+end_machines() {
+    local number
+    set +ex
+    for number in "${!PIDS[@]}"; do
+        log_of "$number" | tail -n 15 >&2
+        remove "$number"
+    done
+}
+
+service() { on "$1" systemctl "${@:2}" metastore; }
+restart() { service "$1" restart --no-block; }
 install_on() { on "$1" metastore setup install "$HOME/prod/${2:-m$1}.member" "${@:3}"; }
 is_healthy() { metastorectl endpoint health; }
 
+lose_data() {
+    service "$1" kill --signal=KILL
+    service "$1" stop
+    rm -r "$TOP/$1/var/lib/metastore/data"
+}
+
 # Runs metastorectl with the folder of a client.
 # shellcheck disable=SC2016 # The inner shell expands it.
-as() { on "$CURRENT" sh -ec 'cd "$0"; . ./env; exec metastorectl "$@"' "$@"; }
+as() { sh -ec 'cd "$1"; shift; . ./env; exec "$0" "$@"' "$CTL" "$@"; }
+
+# Writes keys as the application of the manual, and lists those that were acknowledged.
+start_writer() {
+    (
+        set +x
+        for number in {1..5000}; do
+            [ ! -e "$TOP/enough" ] || exit 0
+            as "$TOP/app/shop" put "/shop/$number" a &>/dev/null && echo "/shop/$number" >>"$TOP/acknowledged"
+            sleep 0.2
+        done
+    ) &
+    WRITER=$!
+    eventually test -s "$TOP/acknowledged"
+}
+
+stop_writer() {
+    touch "$TOP/enough"
+    wait "$WRITER"
+}
+
+has_more_writes_than() { (($(wc -l <"$TOP/acknowledged") > $1)); }
+writer_goes_on() { eventually has_more_writes_than $(($(wc -l <"$TOP/acknowledged") + 1)); }
+
+has_all_writes() {
+    cp "$TOP/acknowledged" "$TOP/due"
+    metastorectl get --prefix /shop/ --keys-only >"$TOP/keys" && fails grep -vxFf "$TOP/keys" "$TOP/due"
+}

@@ -2,7 +2,7 @@
 # Each mistake gets its remedy, and changes no file.
 
 machines 1 2 3
-fingerprint() { find ~ "$TOP"/[1-4]/{etc,lib,backups} -type f -exec sha256sum {} + -o -print | sort | sha256sum; }
+fingerprint() { find ~ "$TOP"/[1-4]/{etc,var/lib/metastore,var/backups} -type f -exec sha256sum {} + -o -print | sort | sha256sum; }
 mistake() {
     local before
     before=$(fingerprint)
@@ -30,11 +30,11 @@ mistake 'prefix is empty' metastore setup client ~/prod shop --prefix ''
 mistake 'is a member' metastore setup client ~/prod m1 --prefix /
 
 : The default member of the package has run.
-on 2 systemctl start
-eventually on 2 systemctl is-active
-on 2 systemctl stop
+restart 2
+eventually service 2 is-active
+service 2 stop
 mistake 'data of another member' install_on 2
-mv "$TOP/2/lib/metastore/data" "$TOP/2/lib/metastore/old"
+mv "$TOP/2/var/lib/metastore/data" "$TOP/2/var/lib/metastore/old"
 
 : Two founders wait for the mistyped address of the third, until the list is corrected.
 install_on 1
@@ -48,7 +48,7 @@ rejects 'still serves' metastore setup cluster ~/prod m1=10.0.0.1 --restore
 metastorectl role add backup
 rejects 'rights of its own' metastore setup client ~/prod backup --prefix /backup/
 
-for number in 1 2 3; do on "$number" systemctl stop; done
+for number in 1 2 3; do service "$number" stop; done
 mistake 'older than the installed' metastore setup install ~/outdated
 mistake 'another cluster' metastore setup install ~/other/m1.member
 openssl rand -hex 32 >"$TOP/2/etc/metastore/data.key"
@@ -72,3 +72,8 @@ on 4 metastore setup install ~/third/m1.member --directory ~/own --no-start --ow
 metastore setup revoke ~/third root
 on 4 metastore setup install ~/third/m1.member --directory ~/own --no-start
 [[ $(stat -c %g:%a ~/own/pki/revoked.crl) = 900:640 ]]
+
+: A directory of the same name leaves the context of the first one alone.
+metastore setup cluster ~/copy/prod m1=10.0.0.4 | contains 'by the context prod-2'
+metastore setup cluster ~/copy/prod m1=10.0.0.4 | contains 'by the context prod-2'
+metastorectl use | contains "prod .*$HOME/prod/"
