@@ -25,7 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until};
 
 use super::age::wait_until;
-use super::socket::PingTimes;
+use super::socket::silence::PingTimes;
 use super::{ListenSettings, request_headers};
 
 /// The bytes that a client may send on a stream, and on a connection, before the server has read them. Requests are read as they

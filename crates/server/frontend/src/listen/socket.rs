@@ -9,7 +9,9 @@
 //! The connection stays open, because its client would open another one at once. Other connections of the address do not pause
 //! unless they send many such frames as well.
 
-use std::future::{pending, poll_fn};
+mod read_ahead;
+pub(super) mod silence;
+
 use std::io;
 use std::num::NonZeroU32;
 use std::pin::Pin;
@@ -24,11 +26,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::authority::Frames;
-use super::coalescing::CoalescingWriter;
 use super::frames::FRAME_HEAD_BYTES;
 use super::opening::OpenedSocket;
 use super::pings::{self, Pings};
 use super::useless_frames::UselessFrames;
+use read_ahead::ReadAhead;
 
 /// Bytes that a connection reads between two such pauses: about twenty requests.
 const THROTTLED_READ_BYTES: usize = 512;
@@ -36,19 +38,9 @@ const THROTTLED_READ_BYTES: usize = 512;
 /// Useless frames that each connection may send, whatever others at its address do.
 const FREE_USELESS_FRAMES: u32 = 16;
 
-/// The most that is read only to see that a client lives: the window updates of a long download.
-const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
-
-/// After a pause of this process, timers fire before the runtime knows which sockets have bytes.
-const LAST_LOOK: Duration = Duration::from_millis(20);
-
 #[derive(Debug)]
 pub(super) struct ClientSocket<S> {
-    socket: S,
-    /// Read already, but not by the HTTP library.
-    first_bytes: BytesMut,
-    /// So many of them begin the head of a frame, which the library gets only with its end.
-    withheld_bytes: usize,
+    input: ReadAhead<S>,
     /// Checked already, but the library has had no room for them.
     checked_bytes: BytesMut,
     last_read: Instant,
@@ -74,9 +66,7 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
     ) -> ClientSocket<S> {
         let rate = limits.useless_frame_rate;
         ClientSocket {
-            socket: opened.socket,
-            first_bytes: opened.first_bytes,
-            withheld_bytes: 0,
+            input: ReadAhead::new(opened),
             checked_bytes: BytesMut::new(),
             last_read: Instant::now(),
             authorities: Some(Frames::default()),
@@ -88,66 +78,6 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
             rate,
             pause: None,
         }
-    }
-
-    /// When the last bytes arrived. Nobody reads from a client while it does not take its
-    /// responses, so this looks into the socket.
-    fn last_sign_of_life(&mut self, context: &mut Context<'_>) -> Instant {
-        let mut bytes = [0; 1 << 10];
-        while self.first_bytes.len() < READ_AHEAD_BYTES_MAX {
-            let mut buffer = ReadBuf::new(&mut bytes);
-            let poll = Pin::new(&mut self.socket).poll_read(context, &mut buffer);
-            if !matches!(poll, Poll::Ready(Ok(()))) || buffer.filled().is_empty() {
-                break;
-            }
-
-            self.first_bytes.extend_from_slice(buffer.filled());
-            self.last_read = Instant::now();
-            context.waker().wake_by_ref();
-        }
-        self.last_read
-    }
-
-    /// Returns whether it has taken bytes out of `buffer`.
-    fn withhold_head(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
-        self.withheld_bytes = self.frames.take_back_head();
-        if self.withheld_bytes == 0 {
-            return false;
-        }
-
-        let end = buffer.filled().len() - self.withheld_bytes;
-        self.first_bytes = [&buffer.filled()[end..], &self.first_bytes].concat()[..].into();
-        buffer.set_filled(end);
-        true
-    }
-
-    fn poll_bytes(
-        &mut self,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.first_bytes.is_empty() {
-            return Pin::new(&mut self.socket).poll_read(context, buffer);
-        }
-        if self.first_bytes.len() == self.withheld_bytes {
-            let mut rest = [0; FRAME_HEAD_BYTES];
-            let mut rest = ReadBuf::new(&mut rest);
-            ready!(Pin::new(&mut self.socket).poll_read(context, &mut rest))?;
-            if rest.filled().is_empty() {
-                return Poll::Ready(Ok(()));
-            }
-            self.first_bytes.extend_from_slice(rest.filled());
-        }
-
-        self.withheld_bytes = 0;
-        let taken = self.first_bytes.len().min(buffer.remaining());
-        buffer.put_slice(&self.first_bytes[..taken]);
-        self.first_bytes.advance(taken);
-        if self.first_bytes.is_empty() {
-            // Frees the memory.
-            self.first_bytes = BytesMut::new();
-        }
-        Poll::Ready(Ok(()))
     }
 }
 
@@ -191,16 +121,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
         if self.is_throttled {
             let part = buffer.initialize_unfilled_to(buffer.remaining().min(THROTTLED_READ_BYTES));
             let mut part = ReadBuf::new(part);
-            ready!(self.poll_bytes(context, &mut part))?;
+            ready!(self.input.poll_bytes(context, &mut part))?;
             let read_bytes = part.filled().len();
             buffer.advance(read_bytes);
         } else {
-            ready!(self.poll_bytes(context, buffer))?;
+            ready!(self.input.poll_bytes(context, buffer))?;
         }
         self.last_read = Instant::now();
         let now = self.last_read.into_std();
         let count = self.frames.count(&mut buffer.filled_mut()[before..], now);
-        if self.withhold_head(buffer) && buffer.filled().len() == before {
+        let head_bytes = self.frames.take_back_head();
+        self.input.withhold(head_bytes, buffer);
+        if head_bytes > 0 && buffer.filled().len() == before {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -209,8 +141,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
             METRICS.refused("pings");
             // The HTTP/2 library cannot send this reason. A client that does not read loses the connection without it.
             let refusal = pings::refusal(self.frames.newest_stream);
-            let _ = Pin::new(&mut self.socket).poll_write(context, &refusal);
-            let _ = Pin::new(&mut self.socket).poll_flush(context);
+            let _ = Pin::new(&mut self.input.socket).poll_write(context, &refusal);
+            let _ = Pin::new(&mut self.input.socket).poll_flush(context);
             buffer.set_filled(before);
             return Poll::Ready(Err(io::Error::other("too many pings")));
         }
@@ -240,7 +172,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
         context: &mut Context<'_>,
         buffer: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let bytes = ready!(Pin::new(&mut self.socket).poll_write(context, buffer))?;
+        let bytes = ready!(Pin::new(&mut self.input.socket).poll_write(context, buffer))?;
         self.memory.unread().note_progress();
         self.frames.server_has_written(bytes);
         self.pings.server_has_written(bytes);
@@ -249,80 +181,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(context)
+        Pin::new(&mut self.input.socket).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(context)
+        Pin::new(&mut self.input.socket).poll_shutdown(context)
     }
-}
-
-/// When an idle client gets a ping, and how long it may stay silent after that.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PingTimes {
-    pub(super) interval: Duration,
-    pub(super) timeout: Duration,
-}
-
-/// Waits until the client has sent nothing in both times.
-pub(super) async fn until_silent<S: AsyncRead + Unpin>(
-    socket: &CoalescingWriter<ClientSocket<S>>,
-    times: Option<PingTimes>,
-) {
-    let Some(PingTimes { interval, timeout }) = times else { return pending().await };
-    let last_sign_of_life =
-        || poll_fn(|context| Poll::Ready(socket.with_socket(|it| it.last_sign_of_life(context))));
-
-    let mut last = socket.with_socket(|it| it.last_read);
-    loop {
-        // After a pause of this process, the ping is as late as the end of the first sleep.
-        let mut pauses = [interval.saturating_sub(last.elapsed()), timeout, LAST_LOOK].into_iter();
-        let before = last;
-        while last == before {
-            let Some(pause) = pauses.next() else { return };
-            Box::pin(sleep(pause)).await;
-            last = last_sign_of_life().await;
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn any_byte_is_a_sign_of_life_even_if_the_library_does_not_read() {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
-    let (mut client, socket) = tokio::io::duplex(100);
-    let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
-    let mut socket =
-        CoalescingWriter::new(ClientSocket::new(opened, MemoryBudget::default(), &limits));
-
-    let begun = Instant::now();
-    let send = async {
-        for byte in b"abc" {
-            client.write_u8(*byte).await.expect("there is room");
-            sleep(Duration::from_millis(3500)).await;
-        }
-    };
-    let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(1) };
-    tokio::join!(send, until_silent(&socket, Some(times)));
-    assert_eq!(begun.elapsed().as_secs(), 13, "the last byte is seen after 9 s");
-
-    let mut read = [0; 3];
-    socket.read_exact(&mut read).await.expect("they have arrived");
-    assert_eq!(&read, b"abc");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_client_gets_the_whole_timeout_after_a_pause_of_the_member() {
-    let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
-    let (_client, socket) = tokio::io::duplex(100);
-    let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
-    let socket = CoalescingWriter::new(ClientSocket::new(opened, MemoryBudget::default(), &limits));
-
-    let begun = Instant::now();
-    let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(2) };
-    tokio::join!(until_silent(&socket, Some(times)), tokio::time::advance(Duration::from_secs(7)));
-    assert_eq!(begun.elapsed().as_secs(), 9);
 }
 
 #[tokio::test(start_paused = true)]
