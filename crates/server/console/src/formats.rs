@@ -8,13 +8,11 @@
 //! | [`secret`] | Kubernetes' Secrets without their contents |
 //! | [`markdown`] | the pages of the manual |
 //! | [`sentence`] | the commands and paths in a finding |
-//! | `document` | nested values as JSON or YAML |
-//! | `kubernetes` | the objects that Kubernetes stores |
+//!
+//! [`key_tools::formats`] decodes the objects of Kubernetes, and writes JSON and YAML.
 
 pub(crate) mod difference;
-mod document;
 pub(crate) mod escaped;
-mod kubernetes;
 pub(crate) mod markdown;
 pub(crate) mod secret;
 pub(crate) mod sentence;

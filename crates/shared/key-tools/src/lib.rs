@@ -14,6 +14,7 @@ pub mod clients;
 pub mod differences;
 pub mod excerpt;
 pub mod findings;
+pub mod formats;
 pub mod history;
 pub mod json_line;
 pub mod metrics;

@@ -1,48 +1,13 @@
 //! Keys as text that survives pages, forms and links: `a\xff\x0a` has three bytes.
 
-use std::fmt::Write as _;
-
-/// Characters that cannot be seen, or that reorder the text around them.
-pub(crate) fn is_hidden(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
-}
+pub(crate) use key_tools::formats::escaped::{escape, escape_except, is_hidden};
 
 /// A longer key does not fit into a URL. Lists show only its beginning, which is no link.
 pub(crate) const LINKED_KEY_BYTES_MAX: usize = 2048;
 
-pub(crate) fn escape(bytes: &[u8]) -> String {
-    let text = escape_except(bytes, |_| false);
-    text.strip_suffix(' ').map_or_else(|| text.clone(), |start| format!(r"{start}\x20"))
-}
-
 /// As much of a key as a list needs: enough to tell that it is too long.
 pub(crate) fn cut(key: &[u8]) -> &[u8] {
     &key[..key.len().min(LINKED_KEY_BYTES_MAX + 1)]
-}
-
-/// Leaves the characters with `is_kept` as they are.
-pub(crate) fn escape_except(bytes: &[u8], is_kept: impl Fn(char) -> bool) -> String {
-    let mut text = String::new();
-    let add_bytes = |text: &mut String, bytes: &[u8]| {
-        bytes
-            .iter()
-            .for_each(|byte| write!(text, "\\x{byte:02x}").expect("a string takes everything"));
-    };
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                _ if is_kept(character) => text.push(character),
-                '\\' => text.push_str("\\\\"),
-                _ if is_hidden(character) => {
-                    add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
-                }
-                _ => text.push(character),
-            }
-        }
-        add_bytes(&mut text, chunk.invalid());
-    }
-    text
 }
 
 /// A backslash that begins no escape stands for itself.

@@ -1,10 +1,9 @@
 //! Kubernetes' Secrets without their contents. This keeps them off a shared screen; it is no permission.
 
+use key_tools::formats::document::Node;
+use key_tools::formats::kubernetes;
 use memchr::memmem;
 use serde::Deserialize;
-
-use super::document::Node;
-use super::kubernetes;
 
 const MASK: &str = "••••••";
 
@@ -83,7 +82,8 @@ fn mask(node: &mut Node, earlier: Option<&Node>) {
 
 #[test]
 fn no_form_of_a_secret_shows_its_contents() {
-    use super::kubernetes::tests::{field, object, pair};
+    use kubernetes::examples::{field, object, pair};
+
     use super::value::{Value, preview};
     let protobuf = |password: &[u8]| {
         let metadata =

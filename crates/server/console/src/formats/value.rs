@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 
+use key_tools::formats::document::Node;
+use key_tools::formats::kubernetes;
 use serde::de::IgnoredAny;
 
-use super::document::Node;
 use super::escaped::{escape_except, hex_byte, is_hidden};
-use super::{kubernetes, secret};
+use super::secret;
 
 /// A page shows no more of a value, and formats no larger JSON.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
@@ -252,7 +253,7 @@ fn an_edit_that_breaks_the_format_is_found() {
     assert!(is_broken("[1, 2]", "[1 2]") && is_broken("{}", "") && is_broken(&large, &large[1..]));
     assert!(is_broken("", "{ \"a\": 1,}") && is_broken("text", "[{\"a\"}]"));
     assert!(!is_broken("{}", "[]") && !is_broken("5", "five") && !is_broken("", "[section]"));
-    let pod = kubernetes::tests::object("v1", "Pod", &[b"\x0a\x00"]);
+    let pod = kubernetes::examples::object("v1", "Pod", &[b"\x0a\x00"]);
     assert_eq!(Damage::find(&pod, &pod[..pod.len() - 1]), Some(Damage::Kubernetes));
     assert_eq!(Damage::find(&pod, &pod), None);
 }

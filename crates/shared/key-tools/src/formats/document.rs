@@ -6,7 +6,7 @@ use std::iter::Peekable;
 const TEXT_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Node {
+pub enum Node {
     Text(String),
     /// A number, a boolean or null, as written.
     Literal(String),
@@ -15,13 +15,13 @@ pub(crate) enum Node {
 }
 
 impl Node {
-    pub(crate) fn from_json(bytes: &[u8]) -> Option<Node> {
+    pub fn from_json(bytes: &[u8]) -> Option<Node> {
         // This checks the syntax and limits the depth.
         serde_json::from_slice::<serde_json::Value>(bytes).ok()?;
         parse(&mut tokens(str::from_utf8(bytes).ok()?).peekable())
     }
 
-    pub(crate) fn is_nested(&self) -> bool {
+    pub fn is_nested(&self) -> bool {
         match self {
             Node::List(items) => !items.is_empty(),
             Node::Map(fields) => !fields.is_empty(),
@@ -30,7 +30,7 @@ impl Node {
     }
 
     /// Whether it is empty, 0 or false.
-    pub(crate) fn is_zero(&self) -> bool {
+    pub fn is_zero(&self) -> bool {
         match self {
             Node::Text(text) => text.is_empty(),
             Node::Literal(literal) => literal == "0" || literal == "false",
@@ -39,19 +39,19 @@ impl Node {
     }
 
     /// The field of a map.
-    pub(crate) fn field(&self, wanted: &str) -> Option<&Node> {
+    pub fn field(&self, wanted: &str) -> Option<&Node> {
         let Node::Map(fields) = self else { return None };
         fields.iter().find(|(name, _)| name == wanted).map(|(_, node)| node)
     }
 
     /// `None` if it would be too long.
-    pub(crate) fn json(&self) -> Option<String> {
+    pub fn json(&self) -> Option<String> {
         let mut text = String::new();
         self.write_json(&mut text, 0).map(|()| text)
     }
 
     /// `None` if it would be too long.
-    pub(crate) fn yaml(&self) -> Option<String> {
+    pub fn yaml(&self) -> Option<String> {
         let mut text = String::new();
         self.write_yaml(&mut text, 0).map(|()| text)
     }

@@ -1,7 +1,8 @@
 //! Objects as Kubernetes stores them: `k8s\0`, then a protobuf envelope with the kind and the object.
 //!
-//! Fields have the names that `kubectl` shows. Those that the [`schema`] lacks are shown by their numbers.
+//! Fields have the names that `kubectl` shows. Those that the table of fields lacks are shown by their numbers.
 
+pub mod examples;
 mod schema;
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,7 +14,7 @@ use super::document::Node;
 use super::escaped::{escape, is_hidden};
 use schema::{Definition, Schema};
 
-pub(super) const MAGIC: &[u8] = b"k8s\0";
+pub const MAGIC: &[u8] = b"k8s\0";
 
 const DEPTH_MAX: usize = 24;
 const NAME_BYTES_MAX: usize = 253;
@@ -29,7 +30,7 @@ enum Field<'a> {
 }
 
 /// `None` if the value is no object of Kubernetes, or has too many fields.
-pub(super) fn decode(value: &[u8]) -> Option<Node> {
+pub fn decode(value: &[u8]) -> Option<Node> {
     let [version, kind] = [1, 2].map(|number| name_at(value, &[1, number]));
     let (version, kind) = (version.unwrap_or_default(), kind?);
     // This rejects an envelope that is cut off.
@@ -42,11 +43,11 @@ pub(super) fn decode(value: &[u8]) -> Option<Node> {
 }
 
 /// The kind of an object, even if the rest of it is damaged.
-pub(super) fn kind(value: &[u8]) -> Option<String> {
+pub fn kind(value: &[u8]) -> Option<String> {
     name_at(value, &[1, 2])
 }
 
-pub(super) fn name(value: &[u8]) -> Option<String> {
+pub fn name(value: &[u8]) -> Option<String> {
     name_at(value, &[2, 1, 1])
 }
 
@@ -226,26 +227,9 @@ fn text(bytes: &[u8]) -> Node {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use prost::encoding::{encode_key, encode_varint};
-
+mod tests {
+    use super::examples::{field, object, pair};
     use super::*;
-
-    /// A field with these parts.
-    pub(crate) fn field(number: u32, parts: &[&[u8]]) -> Vec<u8> {
-        let (mut field, content) = (Vec::new(), parts.concat());
-        encode_key(number, WireType::LengthDelimited, &mut field);
-        encode_varint(content.len() as u64, &mut field);
-        [field, content].concat()
-    }
-
-    pub(crate) fn pair(first: &[u8], second: &[u8]) -> Vec<u8> {
-        [field(1, &[first]), field(2, &[second])].concat()
-    }
-
-    pub(crate) fn object(version: &str, kind: &str, fields: &[&[u8]]) -> Vec<u8> {
-        [MAGIC, &pair(&pair(version.as_bytes(), kind.as_bytes()), &fields.concat())].concat()
-    }
 
     fn deployment(version: &str) -> Vec<u8> {
         let labels = field(11, &[&pair(b"app", b"shop")]);
