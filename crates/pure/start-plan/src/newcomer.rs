@@ -97,13 +97,15 @@ fn bootstrap(inputs: Inputs<'_>, round: &Round, Founder { cluster, member }: Fou
     let is_expected = |it: &MemberResponse| {
         it.has_quorum && it.report.cluster == cluster && it.report.member(member).is_some()
     };
-    let objection = objections(inputs.found, inputs.flags, round).pop_first();
+    let objections = objections(inputs.found, inputs.flags, round).into_iter();
+    let objection = objections.min_by_key(|url| round.is_starting(url, cluster));
     let Some(url) = objection.filter(|_| !round.members().any(is_expected)) else {
         return Ok(Step::Bootstrap);
     };
 
     let reason = match round.responses.get(&url) {
         Some(Response::Member(it)) if it.report.cluster != cluster => Reason::OtherCluster(url),
+        _ if round.is_starting(&url, cluster) => Reason::Starting(url),
         _ => Reason::Objection(url),
     };
     Ok(wait_for(inputs.flags, reason))

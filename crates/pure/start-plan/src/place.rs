@@ -105,6 +105,9 @@ fn without_quorum<'a>(
     if place.is_some_and(|it| it.has_run) {
         return Ok(place);
     }
+
+    // Any other reason says more.
+    let mut starting = None;
     for (url, response) in &round.responses {
         let (url, stand_in) = (url.clone(), round.stand_in(flags, url));
         match (response, place) {
@@ -127,10 +130,11 @@ fn without_quorum<'a>(
             (Response::NoData(_), _) => {}
             (Response::Member(it), Some(place))
                 if stand_in.is_none() && confirms(flags, round, it, place) => {}
+            _ if round.is_starting(&url, cluster) => starting = Some(Reason::Starting(url)),
             _ => return Err(Reason::DataWithoutQuorum(url)),
         }
     }
-    Ok(place)
+    starting.map_or(Ok(place), Err)
 }
 
 /// Whether a member knows the place, and no voter that is not listed.

@@ -36,6 +36,11 @@ pub enum Reason {
     )]
     Objection(String),
     #[error(
+        "{0} is starting, and does not know all members yet: if that lasts, start the other members, or see \
+         docs/repair.md#lost-quorum"
+    )]
+    Starting(String),
+    #[error(
         "{0} has data under another cluster id, as after a restore: restore the same backup for this member, or start it with \
          --initial-cluster-state=existing"
     )]
@@ -211,6 +216,7 @@ impl Reason {
             R::NoRoom(_) => Remedy::AddSpace,
             R::Unwritable(_) => Remedy::MakeWritable,
             R::Objection(_)
+            | R::Starting(_)
             | R::Silent { .. }
             | R::DataWithoutQuorum(_)
             | R::NoQuorum

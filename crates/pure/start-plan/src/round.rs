@@ -6,7 +6,7 @@ use state::mutants::{self, Mutant};
 use state::{ClusterId, FormatLevel, MemberId};
 
 use super::Flags;
-use replication::identity::{Place, find_place};
+use replication::identity::{Place, find_place, has_served};
 use replication::places::{MemberResponse, Question, Response, Responses, members};
 use replication::repair::Application;
 
@@ -103,6 +103,18 @@ impl Round {
             it.active_level >= FormatLevel::REPAIR && cluster.is_none_or(|id| id == it.cluster)
         });
         find_place(&reports.collect::<Vec<_>>(), ids)
+    }
+
+    /// Whether the member at this URL shows no data, and has not applied the entry that adds this
+    /// process. That is so for a moment in each new cluster. The process must wait for it like for a
+    /// member with data, but nothing suggests a recovery.
+    pub(super) fn is_starting(&self, url: &str, cluster: ClusterId) -> bool {
+        let Some(Response::Member(other)) = self.responses.get(url) else { return false };
+        let report = &other.report;
+
+        let has_data = other.has_keys || report.members.iter().any(has_served);
+        let knows_process = self.own_ids.iter().any(|id| report.member(*id).is_some());
+        report.cluster == cluster && !has_data && !knows_process
     }
 
     /// The process that has responded instead of the listed member. Its objection counts, and its consent does not.

@@ -353,6 +353,37 @@ fn an_objection_lasts_until_its_own_source_responds_without_data() {
 }
 
 #[test]
+fn only_a_member_with_data_leads_to_the_advice_to_recover() {
+    // The member has not applied the entries of its bootstrap yet.
+    let without_list = |has_keys| {
+        let Response::Member(mut other) = response(Other::WithoutQuorum) else {
+            unreachable!("it is a member")
+        };
+        other.report.members.clear();
+        other.has_keys = has_keys;
+        Response::Member(other)
+    };
+
+    for state in [InitialState::New, InitialState::Auto] {
+        let flags = Flags { state, ..all_flags()[0].clone() };
+        let advises_recovery = |second, third| {
+            let responses = [(url(2), second), (url(3), third)].into();
+            let mut round = Round::new(Purpose::Place, responses, &[url(1)]);
+            round.senders.insert(url(2), Sender { name: url(2), member: MemberId(2) });
+
+            match decide(&Found::default(), &flags, Some(&round)) {
+                Step::Wait(waiting) => waiting.reason.to_string().contains("recover"),
+                step => panic!("{step:?}"),
+            }
+        };
+
+        assert!(!advises_recovery(without_list(false), response(Other::Empty)), "{state:?}");
+        assert!(advises_recovery(without_list(true), response(Other::Empty)), "{state:?}");
+        assert!(advises_recovery(without_list(false), Response::Waiting), "{state:?}");
+    }
+}
+
+#[test]
 fn a_founder_finds_its_member_after_its_peer_url_has_changed() {
     let responses = [(url(2), response(Other::WithQuorum))].into();
     let round = Round::new(Purpose::Bootstrap, responses, &[url(9)]);

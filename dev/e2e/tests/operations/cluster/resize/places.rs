@@ -30,6 +30,19 @@ fn has_files(member: &Member, prefix: &str) -> bool {
 }
 
 #[test]
+fn a_first_startup_logs_no_advice_to_recover() {
+    for state in ["new", "auto"] {
+        let flags = [format!("--initial-cluster-state={state}")];
+        let mut members = Setup::new().flags(flags).build_cluster(5);
+        serve_all(&mut members).expect("they bootstrap");
+
+        for member in &members {
+            assert!(!member.log().contains("metastorectl recover"), "{}", member.log());
+        }
+    }
+}
+
+#[test]
 fn a_member_that_has_missed_its_removal_learns_of_it_from_a_stranger() {
     let mut members = start(3, 3);
     ctl(&members[2], "put order 17").expect("it has a quorum");
