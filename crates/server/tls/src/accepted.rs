@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use config::{AllowedNames, TlsConfig};
 use metastore_certificates::names::{self, Hosts};
 use metastore_certificates::{NameFilter, files, pem};
 use rustls::pki_types::CertificateDer;
-use rustls::{AlertDescription, CertificateError};
+use rustls::{AlertDescription, CertificateError, OtherError};
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 use super::TlsError;
@@ -19,6 +20,7 @@ use super::TlsError;
 #[derive(Debug)]
 pub(super) struct Allowed(pub(super) AllowedNames);
 
+#[derive(Debug)]
 pub(super) struct AcceptedCertificates {
     allowed: Allowed,
     /// Serial numbers, without leading zeros.
@@ -26,7 +28,7 @@ pub(super) struct AcceptedCertificates {
 }
 
 /// Why a certificate of a trusted authority is refused.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
     #[error("the certificate cannot be read")]
     Unreadable,
@@ -54,6 +56,15 @@ impl AcceptedCertificates {
         }
     }
 
+    /// Checks that a certificate was not revoked. [`explain`] puts the error into words.
+    pub(super) fn check_in_handshake(
+        &self,
+        certificate: &CertificateDer<'_>,
+    ) -> Result<(), CertificateError> {
+        self.check_serial(certificate)
+            .map_err(|refused| CertificateError::Other(OtherError(Arc::new(refused))))
+    }
+
     fn check_serial(&self, certificate: &CertificateDer<'_>) -> Result<(), Refused> {
         if self.revoked.is_empty() {
             return Ok(());
@@ -66,11 +77,16 @@ impl AcceptedCertificates {
     }
 }
 
-/// Puts a handshake that [`Allowed`] has ended into words.
+/// Puts a handshake into words that [`Allowed`] or the list of revoked certificates has ended.
 pub(super) fn explain(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForName)) => {
             denied(Refused::Name)
+        }
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(other))))
+            if let Some(refused) = other.downcast_ref::<Refused>() =>
+        {
+            denied(refused.clone())
         }
         // Go's words, which scripts look for.
         Some(rustls::Error::AlertReceived(AlertDescription::BadCertificate)) => {

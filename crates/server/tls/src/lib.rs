@@ -17,6 +17,7 @@ mod accepted;
 mod address;
 pub mod changed_files;
 mod client;
+mod client_verifier;
 mod credentials;
 mod expiry;
 mod generated;

@@ -15,6 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::accepted::{common_name, explain};
+use super::client_verifier::ClientVerifier;
 use super::credentials::{Credentials, Part};
 use super::{TlsError, address, generated, provider, versions};
 
@@ -130,7 +131,11 @@ impl Current {
         let builder = ServerConfig::builder_with_provider(provider(config))
             .with_protocol_versions(&versions(config.versions))?;
         let builder = match credentials.authorities.clone() {
-            Some(authorities) => builder.with_client_cert_verifier(authorities),
+            Some(authorities) => {
+                let accepted = Arc::clone(&credentials.accepted);
+                builder
+                    .with_client_cert_verifier(Arc::new(ClientVerifier { authorities, accepted }))
+            }
             None => builder.with_no_client_auth(),
         };
         let identity =
