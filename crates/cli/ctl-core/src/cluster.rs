@@ -237,6 +237,7 @@ impl Context {
             }
         }
         let mut config = Config::new(endpoints.iter().map(|endpoint| endpoint.trim()))
+            .fail_fast_on_tls()
             .connect_timeout(options.dial_timeout)
             .request_timeout(options.command_timeout)
             .pings(options.keepalive_time, options.keepalive_timeout);

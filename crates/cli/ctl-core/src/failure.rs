@@ -79,6 +79,7 @@ impl Failure {
     fn unanswered(self, error: &Error, status: Option<&Status>) -> Failure {
         let cause = cause(error).or_else(|| cause(status?));
         let advice = cause.as_deref().and_then(advice::of_connection).map(str::to_owned);
+        let advice = advice.or_else(|| advice::of_tls(cause.as_deref()?));
         let advice = advice.unwrap_or_else(|| {
             let cause = cause.as_ref().map_or(String::new(), |cause| format!(" ({cause})"));
             format!(
@@ -97,6 +98,13 @@ impl Failure {
     /// Adds what the user can do.
     pub fn advise(self, advice: impl Into<String>) -> Failure {
         Failure { advice: Some(advice.into()), ..self }
+    }
+
+    /// Adds the advice for the first of these failures that is one of TLS. It is for commands that
+    /// print only the message of each endpoint.
+    pub fn advise_on_tls<'a>(self, failures: impl IntoIterator<Item = &'a Failure>) -> Failure {
+        let advice = failures.into_iter().find_map(Failure::tls_advice);
+        Failure { advice: advice.or(self.advice), ..self }
     }
 
     /// Replaces advice about the limits of members. A command's own advice stays.
@@ -128,6 +136,11 @@ impl Failure {
     /// See the field.
     pub fn cause(&self) -> Option<&str> {
         self.cause.as_deref()
+    }
+
+    /// What to do, if the connection has failed because of TLS.
+    pub fn tls_advice(&self) -> Option<String> {
+        advice::of_tls(self.cause()?)
     }
 
     pub fn is_temporary(&self) -> bool {

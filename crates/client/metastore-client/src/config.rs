@@ -38,6 +38,7 @@ pub struct Config {
     pub(crate) credentials: Option<Credentials>,
     pub(crate) token: Option<Token>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) fails_fast_on_tls: bool,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) rate_limit_wait: Duration,
@@ -60,6 +61,7 @@ impl Config {
             credentials: None,
             token: None,
             tls: None,
+            fails_fast_on_tls: false,
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
             rate_limit_wait: Duration::ZERO,
@@ -136,6 +138,20 @@ impl Config {
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Config {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Ends a request at once with [`Error::Unreachable`](crate::Error::Unreachable) if no endpoint
+    /// has worked yet, and each has an error of TLS that will not pass, such as an unknown CA. By
+    /// default, the client tries again until the [`request_timeout`](Config::request_timeout).
+    ///
+    /// ```
+    /// # use metastore_client::Config;
+    /// let interactive = Config::from("https://db.example:2379").fail_fast_on_tls();
+    /// ```
+    #[must_use]
+    pub fn fail_fast_on_tls(mut self) -> Config {
+        self.fails_fast_on_tls = true;
         self
     }
 

@@ -11,6 +11,7 @@
 
 mod endpoints;
 mod failure;
+mod handshake;
 mod health;
 mod keyspace;
 mod login;
@@ -258,6 +259,13 @@ impl Connection {
             endpoint.report(false);
         } else if failure == Failure::TurnedAway {
             endpoint.forget_keyspaces();
+        }
+
+        if self.config.fails_fast_on_tls
+            && matches!(failure, Failure::NotSent | Failure::TurnedAway | Failure::Lost)
+            && let Some(error) = endpoint.rejection_by_all()
+        {
+            return Err(Error::Unreachable { source: error.into() });
         }
 
         let next_attempt = Instant::now() + retries.pause.next(endpoints_count);

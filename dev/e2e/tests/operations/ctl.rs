@@ -24,6 +24,8 @@ mod progress;
 mod secret_files;
 mod shells;
 mod terminal;
+mod tls_errors;
+mod top;
 mod undo;
 
 use std::path::Path;

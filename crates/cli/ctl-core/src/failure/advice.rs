@@ -143,6 +143,19 @@ const CONNECTION_ADVICE: &[(&str, &str)] = &[
     ("CertificateExpired", "The certificate in `--cert` has expired: replace it."),
 ];
 
+/// Parts of the errors of TLS, and what to do. The first that fits counts.
+const TLS_ADVICE: &[(&str, &str)] = &[
+    ("certificate: UnknownIssuer", "Name the CA of the members in `--cacert`."),
+    ("not valid for name", "Use a name or an address of that certificate in `--endpoints`."),
+    ("not valid yet", "Compare the clocks of both machines."),
+    ("invalid peer certificate", "Check `--cacert`, and the certificate of the member."),
+    ("alert: CertificateRequired", "The member needs a certificate: add `--cert` and `--key`."),
+    ("received fatal alert", "Check `--cert` and `--key`. The log of the member says more."),
+    ("received corrupt message", "If this port has no TLS, use `http://` without certificates."),
+    ("peer is incompatible", "Check the versions and the cipher suites of the member."),
+    ("the member expects TLS", "Use `https://` in `--endpoints`, and add `--cacert`."),
+];
+
 /// What to do after an error with this text.
 pub fn of(error: &str) -> Option<&'static str> {
     ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
@@ -156,6 +169,13 @@ pub fn in_keyspace(error: &str) -> Option<&'static str> {
 /// What to do if a connection fails with this text.
 pub fn of_connection(error: &str) -> Option<&'static str> {
     CONNECTION_ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
+}
+
+/// The error with what to do, if a connection fails with this text because of TLS.
+pub fn of_tls(error: &str) -> Option<String> {
+    let (_, advice) = TLS_ADVICE.iter().find(|(part, _)| error.contains(part))?;
+    let general = || format!("TLS has failed ({error}). {advice}");
+    Some(of_connection(error).map_or_else(general, str::to_owned))
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl Endpoint {
                 let (rows, failure) =
                     ask_each(context, &endpoints, "status", request, status).await;
                 print(output, &STATUS_COLUMNS, rows)?;
-                failure.map_or(Ok(()), |_| Err(Failure::reported()))
+                failure.map_or(Ok(()), |last| Err(Failure::reported().advise_on_tls([&last])))
             }
             EndpointCommand::Hashkv { rev } => {
                 let request = pb::HashKvRequest { revision: rev };
@@ -80,9 +80,8 @@ fn print(output: Output, columns: &[&'static str], rows: Vec<Row>) -> Result<(),
 async fn health(context: &Context, output: Output, endpoints: &[String]) -> Result<(), Failure> {
     let all = endpoints.iter().map(async |endpoint| {
         let started = Instant::now();
-        let error = check(context, endpoint).await.err();
-        let error = error.map(|failure| failure.message().to_owned());
-        Health { endpoint: endpoint.clone(), took: duration::text(started.elapsed()), error }
+        let failure = check(context, endpoint).await.err();
+        Health { endpoint: endpoint.clone(), took: duration::text(started.elapsed()), failure }
     });
     let all = join_all(all).await;
     match output.format {
@@ -93,9 +92,11 @@ async fn health(context: &Context, output: Output, endpoints: &[String]) -> Resu
             print(output, &["endpoint", "health", "took", "error"], rows)?;
         }
     }
-    match all.iter().any(|health| health.error.is_some()) {
-        true => Err(Failure::error("unhealthy cluster")),
-        false => Ok(()),
+
+    let failures: Vec<&Failure> = all.iter().filter_map(|health| health.failure.as_ref()).collect();
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::error("unhealthy cluster").advise_on_tls(failures)),
     }
 }
 
@@ -120,13 +121,13 @@ struct Health {
     endpoint: String,
     took: String,
     /// Why it is not healthy.
-    error: Option<String>,
+    failure: Option<Failure>,
 }
 
 impl Health {
     fn print_simple(&self) -> Result<(), Failure> {
-        let Health { endpoint, took, error } = self;
-        let Some(error) = error else {
+        let Health { endpoint, took, failure } = self;
+        let Some(error) = failure.as_ref().map(Failure::message) else {
             let proof = "successfully committed proposal";
             return print_line(format_args!("{endpoint} is healthy: {proof}: took = {took}"));
         };
@@ -135,7 +136,8 @@ impl Health {
     }
 
     fn row(&self) -> Row {
-        let (is_healthy, error) = (self.error.is_none(), self.error.as_deref().unwrap_or_default());
+        let is_healthy = self.failure.is_none();
+        let error = self.failure.as_ref().map_or("", Failure::message);
         let cells =
             [self.endpoint.as_str(), &is_healthy.to_string(), &self.took, error].map(str::to_owned);
         let mut fields = Text::default();

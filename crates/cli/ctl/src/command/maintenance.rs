@@ -103,7 +103,7 @@ pub(crate) struct Defrag {
 impl Defrag {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         context.output()?;
-        let mut has_failed = false;
+        let mut failures = Vec::new();
         for endpoint in context.endpoints(self.cluster).await? {
             let started = Instant::now();
             let result = context.call_one(&endpoint, pb::DefragmentRequest {}).await;
@@ -117,12 +117,12 @@ impl Defrag {
                 }
                 Ok(_) => print_line(format_args!("Finished defragmenting {member}"))?,
                 Err(failure) => {
-                    has_failed = true;
                     say(format_args!("Failed to defragment {member}. ({})", failure.message()));
+                    failures.push(failure);
                 }
             }
         }
-        if has_failed { Err(Failure::reported()) } else { Ok(()) }
+        if failures.is_empty() { Ok(()) } else { Err(Failure::reported().advise_on_tls(&failures)) }
     }
 }
 

@@ -84,6 +84,7 @@ impl MakeMirror {
     fn destination(&self, context: &Context, address: &str) -> Result<Config, Failure> {
         let endpoints = [address.to_owned()];
         let mut config = Config::new(endpoints.clone())
+            .fail_fast_on_tls()
             .connect_timeout(context.options.dial_timeout)
             .request_timeout(context.options.command_timeout);
         let files = TlsFiles {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
+use super::handshake::Handshakes;
 use super::keyspace;
 use super::socket_file::SocketFile;
 use super::tls_connector::TlsConnector;
@@ -32,6 +33,7 @@ pub(crate) struct Endpoints {
 struct Endpoint {
     address: String,
     channel: Channel,
+    handshakes: Handshakes,
     /// It has echoed the header of the keyspace since its last failure.
     supports_keyspaces: AtomicBool,
 }
@@ -127,6 +129,13 @@ impl ChosenEndpoint {
         }
     }
 
+    /// The error of TLS at this endpoint, if every endpoint has one that will not pass.
+    pub(super) fn rejection_by_all(&self) -> Option<String> {
+        let all = &self.endpoints.all;
+        let is_everywhere = all.iter().all(|endpoint| endpoint.handshakes.rejection().is_some());
+        all[self.index].handshakes.rejection().filter(|_| is_everywhere)
+    }
+
     /// The next request goes to this endpoint.
     pub(super) fn choose_next(&self) {
         self.endpoints.turn.store(self.index, Ordering::Relaxed);
@@ -169,22 +178,25 @@ impl Endpoint {
                 .http2_keep_alive_interval(config.ping_interval)
                 .keep_alive_timeout(config.ping_timeout);
         }
+        let handshakes = Handshakes::default();
         let channel = match socket_file {
             _ if url.starts_with("https://") => {
-                with_tls(endpoint, socket_file, config).map_err(|source| Error::Configuration {
-                    what: "a certificate or a key".to_owned(),
-                    source,
+                with_tls(endpoint, socket_file, config, &handshakes).map_err(|source| {
+                    Error::Configuration { what: "a certificate or a key".to_owned(), source }
                 })?
             }
-            Some(file) => {
-                endpoint.connect_timeout(config.connect_timeout).connect_with_connector_lazy(file)
-            }
+            Some(file) => endpoint
+                .connect_timeout(config.connect_timeout)
+                .connect_with_connector_lazy(handshakes.observe(file)),
             // The error of tonic's own timeout would not say that the request was not sent.
-            None => endpoint.connect_with_connector_lazy(Connector::new(config.connect_timeout)),
+            None => endpoint.connect_with_connector_lazy(
+                handshakes.observe(Connector::new(config.connect_timeout)),
+            ),
         };
         Ok(Endpoint {
             address: address.to_owned(),
             channel,
+            handshakes,
             supports_keyspaces: AtomicBool::new(false),
         })
     }
@@ -194,6 +206,7 @@ fn with_tls(
     endpoint: tonic::transport::Endpoint,
     socket_file: Option<SocketFile>,
     config: &Config,
+    handshakes: &Handshakes,
 ) -> Result<Channel, Source> {
     let (tls, timeout) = (config.tls.clone().unwrap_or_default(), config.connect_timeout);
     let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
@@ -201,12 +214,12 @@ fn with_tls(
     let config = Arc::new(tls.client_config()?);
     if let Some(sockets) = socket_file {
         let connector = TlsConnector { sockets, config, name, handshake_timeout: timeout };
-        return Ok(Channel::new(connector, endpoint));
+        return Ok(Channel::new(handshakes.observe(connector), endpoint));
     }
     let sockets = Connector::new(timeout);
     // A busy member may be slow to shake hands, and TCP's probes find a dead one.
     let connector = TlsConnector { sockets, config, name, handshake_timeout: Duration::MAX };
-    Ok(Channel::new(connector, endpoint))
+    Ok(Channel::new(handshakes.observe(connector), endpoint))
 }
 
 const USER_AGENT: &str = concat!("metastore-client/", env!("CARGO_PKG_VERSION"));

@@ -31,7 +31,7 @@ impl Switch {
     pub(super) async fn run(self, context: &Context, output: Output) -> Result<(), Failure> {
         let (endpoint, status) =
             first_response(context, current_status).await.map_err(|failure| {
-                match failure.is_temporary() {
+                match failure.is_temporary() && failure.tls_advice().is_none() {
                     true => failure.advise(
                         "A switch needs a quorum. If that is lost for good, see `recover`.",
                     ),
