@@ -25,6 +25,7 @@ mod discovery;
 mod environment;
 mod http;
 mod key_range;
+mod member_argument;
 mod obstacle;
 mod regions;
 mod revision_times;

@@ -18,6 +18,7 @@ mod conformance;
 mod console;
 mod keyspaces;
 mod member;
+mod member_names;
 mod more_commands;
 mod options;
 mod progress;

@@ -1,5 +1,6 @@
 //! `alarm …`, `defrag`, `move-leader`, `downgrade …`.
 
+use std::convert::identity;
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
@@ -7,13 +8,14 @@ use conventions::duration;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::exactly;
-use ctl_core::options::parse_member_id;
 use ctl_core::output::{Output, Text, id, list, print_json, print_line, say};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use migrate::FOLLOWING;
 use serde_json::json;
+
+use crate::member_argument;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {
@@ -129,6 +131,7 @@ impl Defrag {
 /// Gives the leadership to another member. `--endpoints` must contain the leader.
 #[derive(Args, Debug)]
 pub(crate) struct MoveLeader {
+    /// Its name, or its hexadecimal id.
     #[arg(value_name = "MEMBER", add = crate::complete::members())]
     arguments: Vec<String>,
 }
@@ -136,8 +139,7 @@ pub(crate) struct MoveLeader {
 impl MoveLeader {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let [target] = exactly(self.arguments, "move-leader command needs 1 argument")
-            .map_err(|failure| failure.advise("Name the id of the member that should lead."))?;
-        let target_id = parse_member_id(&target).map_err(Failure::arguments)?;
+            .map_err(|failure| failure.advise("Name the member that should lead."))?;
         let output = context.output()?;
         for endpoint in &context.options.endpoints {
             let cluster = context.connect_one(endpoint).await?;
@@ -146,6 +148,7 @@ impl MoveLeader {
             if status.header.is_none_or(|header| header.member_id != leader) {
                 continue;
             }
+            let target_id = member_argument::resolve(context, &cluster, &target, identity).await?;
             let answer = cluster.call(pb::MoveLeaderRequest { target_id }).await?;
             let line = format!("Leadership transferred from {leader:x} to {target_id:x}");
             return output.line(&answer, line);

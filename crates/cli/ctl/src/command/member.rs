@@ -7,7 +7,7 @@ mod survey;
 
 use clap::Subcommand;
 use ctl_core::calls::Call;
-use ctl_core::cluster::Context;
+use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::options::parse_member_id;
 use ctl_core::output::json::{self, Named};
@@ -15,7 +15,7 @@ use ctl_core::output::{Format, Output, Table, Text, header, id, print_line, quot
 use metastore_proto::etcdserverpb as pb;
 
 use super::kv::is_serializable;
-use crate::complete;
+use crate::{complete, member_argument};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {
@@ -39,11 +39,13 @@ pub(crate) enum Member {
     OkToStop(ok_to_stop::OkToStop),
     /// Removes a member.
     Remove {
+        /// Its name, or its hexadecimal id.
         #[arg(value_name = "MEMBER", add = complete::members())]
         arguments: Vec<String>,
     },
     /// Changes the URLs of a member.
     Update {
+        /// Its name, or its hexadecimal id.
         #[arg(value_name = "MEMBER", add = complete::members())]
         arguments: Vec<String>,
         /// The URLs for other members, with commas in between.
@@ -52,11 +54,13 @@ pub(crate) enum Member {
     },
     /// Makes a standby of a member.
     Demote {
+        /// Its name, or its hexadecimal id.
         #[arg(value_name = "MEMBER", add = complete::members())]
         arguments: Vec<String>,
     },
     /// Lets a learner or a standby vote.
     Promote {
+        /// Its name, or its hexadecimal id.
         #[arg(value_name = "MEMBER", add = complete::members())]
         arguments: Vec<String>,
     },
@@ -77,23 +81,31 @@ impl Member {
             Member::Apply(apply) => apply.run(context).await,
             Member::OkToStop(check) => check.run(context).await,
             Member::Demote { arguments } => {
-                let id = member_id(&arguments)?;
-                let (output, cluster) = (context.output()?, context.connect().await?);
+                let Target { output, cluster, id } =
+                    Target::find(context, only(&arguments)?).await?;
                 print_change(output, &cluster.demote(id).await?, id, "demoted in")
             }
             Member::Remove { arguments } => {
-                let id = member_id(&arguments)?;
-                context.confirm(&format!("This removes the member {id:x} for good"))?;
-                change(context, pb::MemberRemoveRequest { id }, id, "removed from").await
+                let argument = only(&arguments)?;
+                let target = Target::find(context, argument).await?;
+                let id = target.id;
+
+                let is_id = parse_member_id(argument) == Ok(id);
+                let name = if is_id { String::new() } else { format!(" ({argument})") };
+                context.confirm(&format!("This removes the member {id:x}{name} for good"))?;
+                target.change(pb::MemberRemoveRequest { id }, "removed from").await
             }
             Member::Update { arguments, peer_urls } => {
-                let id = member_id(&arguments)?;
-                let request = pb::MemberUpdateRequest { id, peer_ur_ls: urls(&peer_urls)? };
-                change(context, request, id, "updated in").await
+                let argument = only(&arguments)?;
+                let peer_ur_ls = urls(&peer_urls)?;
+                let target = Target::find(context, argument).await?;
+                target
+                    .change(pb::MemberUpdateRequest { id: target.id, peer_ur_ls }, "updated in")
+                    .await
             }
             Member::Promote { arguments } => {
-                let id = member_id(&arguments)?;
-                change(context, pb::MemberPromoteRequest { id }, id, "promoted in").await
+                let target = Target::find(context, only(&arguments)?).await?;
+                target.change(pb::MemberPromoteRequest { id: target.id }, "promoted in").await
             }
             Member::List { consistency } => {
                 let request =
@@ -104,13 +116,34 @@ impl Member {
     }
 }
 
-/// Parses the id of a member, with the error text of etcdctl.
-fn member_id(arguments: &[String]) -> Result<u64, Failure> {
-    let [id] = arguments else { return Err(Failure::arguments("member ID is not provided")) };
-    parse_member_id(id).map_err(|error| {
-        Failure::arguments(format!("bad member ID arg ({error}), expecting ID in Hex"))
-            .advise("`member list` prints the ids.")
-    })
+/// The member that a command changes, and the connection that has found it.
+struct Target {
+    output: Output,
+    cluster: Cluster,
+    id: u64,
+}
+
+impl Target {
+    async fn find(context: &Context, argument: &str) -> Result<Target, Failure> {
+        let output = context.output()?;
+        let cluster = context.connect().await?;
+
+        let etcdctl_error = |error| format!("bad member ID arg ({error}), expecting ID in Hex");
+        let id = member_argument::resolve(context, &cluster, argument, etcdctl_error).await?;
+        Ok(Target { output, cluster, id })
+    }
+
+    async fn change(&self, request: impl Call<Response: Named>, done: &str) -> Result<(), Failure> {
+        print_change(self.output, &self.cluster.call(request).await?, self.id, done)
+    }
+}
+
+/// The only argument, or the error of etcdctl.
+fn only(arguments: &[String]) -> Result<&str, Failure> {
+    match arguments {
+        [member] => Ok(member),
+        _ => Err(Failure::arguments("member ID is not provided")),
+    }
 }
 
 fn urls(list: &str) -> Result<Vec<String>, Failure> {
@@ -141,15 +174,6 @@ fn check_url(url: &str) -> Result<(), Failure> {
         (true, false) => invalid("URL must not contain a path"),
         (true, true) => Ok(()),
     }
-}
-
-async fn change(
-    context: &Context,
-    request: impl Call<Response: Named>,
-    id: u64,
-    done: &str,
-) -> Result<(), Failure> {
-    print_change(context.output()?, &context.call(request).await?, id, done)
 }
 
 fn print_change(output: Output, answer: &impl Named, id: u64, done: &str) -> Result<(), Failure> {

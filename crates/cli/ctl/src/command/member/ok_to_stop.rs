@@ -3,14 +3,12 @@
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::options::parse_member_id;
 use ctl_core::output::{Format, print_line, shown};
-use plans::members::Cluster;
 use serde_json::json;
 
 use super::session::Session;
 use super::survey;
-use crate::{complete, regions};
+use crate::{complete, member_argument, regions};
 
 /// Exits with 0 only if the cluster keeps its quorum while these members are stopped.
 ///
@@ -28,8 +26,12 @@ impl OkToStop {
         let mut session = Session::open(&context.with_password_asked()?).await?;
         let cluster = survey::current(&mut session).await?;
         let cluster = survey::probe_voters(&session, cluster).await?;
-        let stopped: Vec<u64> =
-            self.members.iter().map(|it| find(&cluster, it)).collect::<Result<_, _>>()?;
+        let mut stopped = Vec::new();
+        for argument in &self.members {
+            stopped.push(
+                member_argument::find(&cluster.members, argument, |it| it.id, |it| &it.name)?.id,
+            );
+        }
         let remainder = plans::stops::without(&cluster, &stopped);
         let verdict = format!("{}: {remainder}", self.members.join(" and "));
         let verdict = shown(verdict.as_bytes());
@@ -48,19 +50,4 @@ impl OkToStop {
             false => Err(Failure::error(format!("it is not safe to stop {verdict}"))),
         }
     }
-}
-
-fn find(cluster: &Cluster, name: &str) -> Result<u64, Failure> {
-    let id = parse_member_id(name).ok();
-    let mut found = cluster
-        .members
-        .iter()
-        .filter(|it| (it.name == name && !name.is_empty()) || Some(it.id) == id);
-    let problem = match (found.next(), found.next()) {
-        (Some(member), None) => return Ok(member.id),
-        (None, _) => "no member has the name or id",
-        _ => "several members have the name",
-    };
-    Err(Failure::arguments(format!("{problem} {name:?}"))
-        .advise("`member list` prints names and ids."))
 }
