@@ -24,6 +24,7 @@ mod contexts;
 mod discovery;
 mod environment;
 mod http;
+mod interrupts;
 mod key_range;
 mod member_argument;
 mod obstacle;

@@ -6,8 +6,9 @@ use metastore_proto::etcdserverpb as pb;
 
 use crate::keys::Keys;
 use crate::kubernetes::{self, WatchCaches};
+use crate::schedule::run_until;
 use crate::sender::Sender;
-use crate::{Answers, Connection, Error, Load, Method, Pace, Values, Workload, run};
+use crate::{Answers, Connection, Error, Load, Method, Pace, Values, Workload};
 
 /// The clients of a load, ready to run.
 pub struct Clients<C: Connection> {
@@ -58,7 +59,12 @@ impl<C: Connection> Clients<C> {
 
     /// Sends requests until the end, and waits for the events that they have caused.
     pub async fn run(&mut self, pace: Pace) -> Answers {
-        let mut answers = run(&mut self.senders, pace).await;
+        self.run_until(pace, std::future::pending()).await
+    }
+
+    /// The same, but no request begins after `stop`.
+    pub async fn run_until(&mut self, pace: Pace, stop: impl Future<Output = ()>) -> Answers {
+        let mut answers = run_until(&mut self.senders, pace, stop).await;
         if let Some(caches) = &mut self.caches {
             answers.errors.extend(caches.receive(answers.samples.len() as u64).await.err());
         }

@@ -35,7 +35,7 @@ impl Method {
     pub(crate) const RANGE: Method = Method::repeatable("/etcdserverpb.KV/Range");
     pub(crate) const RANGE_STREAM: Method = Method::repeatable("/etcdserverpb.KV/RangeStream");
     pub(crate) const GRANT: Method = Method::once("/etcdserverpb.Lease/LeaseGrant");
-    pub(crate) const REVOKE: Method = Method::once("/etcdserverpb.Lease/LeaseRevoke");
+    pub const REVOKE: Method = Method::once("/etcdserverpb.Lease/LeaseRevoke");
     pub(crate) const KEEP_ALIVE: Method = Method::repeatable("/etcdserverpb.Lease/LeaseKeepAlive");
     pub(crate) const SNAPSHOT: Method = Method::repeatable("/etcdserverpb.Maintenance/Snapshot");
     pub(crate) const HASH: Method = Method::repeatable("/etcdserverpb.Maintenance/HashKV");

@@ -3,9 +3,12 @@
 //! Each client waits for a response before its next request. At a fixed rate, a request that finds all clients busy counts its
 //! latency from when it was due. So a pause of the server delays as many requests as it would with independent clients.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+use tokio::sync::SetOnce;
 
 use crate::Error;
 
@@ -78,9 +81,30 @@ impl Answers {
 /// # Panics
 /// If a client panics.
 pub async fn run<C: Client>(clients: &mut Vec<C>, pace: Pace) -> Answers {
-    let schedule = Arc::new(Schedule { started: Instant::now(), pace, next: 0.into() });
+    run_until(clients, pace, std::future::pending()).await
+}
+
+/// The same, but no request begins after `stop`. Those that have begun get their responses.
+pub(crate) async fn run_until<C: Client>(
+    clients: &mut Vec<C>,
+    pace: Pace,
+    stop: impl Future<Output = ()>,
+) -> Answers {
+    let schedule =
+        Schedule { started: Instant::now(), pace, next: 0.into(), stopped: SetOnce::new() };
+    let schedule = Arc::new(schedule);
+
+    let mut sending = pin!(send_all(clients, &schedule));
+    tokio::select! {
+        answers = &mut sending => return answers,
+        () = stop => schedule.stopped.set(()).expect("a run stops once"),
+    }
+    sending.await
+}
+
+async fn send_all<C: Client>(clients: &mut Vec<C>, schedule: &Arc<Schedule>) -> Answers {
     let spawn = |mut client: C| {
-        let schedule = Arc::clone(&schedule);
+        let schedule = Arc::clone(schedule);
         tokio::spawn(async move {
             let mut answers = Answers::default();
             while let Some(turn) = schedule.next().await {
@@ -101,10 +125,10 @@ pub async fn run<C: Client>(clients: &mut Vec<C>, pace: Pace) -> Answers {
         all.samples.extend(answers.samples);
         all.errors.extend(answers.errors);
     }
-    all.elapsed = match pace.end {
+    all.elapsed = match schedule.pace.end {
         // At a fixed rate, the last request is due before the end.
-        End::After(time) => schedule.started.elapsed().max(time),
-        End::Requests(_) => schedule.started.elapsed(),
+        End::After(time) if !schedule.stopped.initialized() => schedule.started.elapsed().max(time),
+        End::After(_) | End::Requests(_) => schedule.started.elapsed(),
     };
     all.samples.sort_unstable_by_key(|sample| sample.latency);
     all
@@ -115,6 +139,7 @@ struct Schedule {
     started: Instant,
     pace: Pace,
     next: AtomicU64,
+    stopped: SetOnce<()>,
 }
 
 impl Schedule {
@@ -127,13 +152,16 @@ impl Schedule {
             End::After(time) => index > 0 && due.max(elapsed) >= time,
             End::Requests(count) => index >= count,
         };
-        if has_ended {
+        if has_ended || self.stopped.initialized() {
             return None;
         }
         if due <= elapsed {
             return Some(Turn { index, due: self.started + due });
         }
-        tokio::time::sleep(due - elapsed).await;
+        tokio::select! {
+            () = tokio::time::sleep(due - elapsed) => {}
+            () = self.stopped.wait() => return None,
+        }
         // Timers are late by a millisecond or more, which is not the latency of the cluster.
         Some(Turn { index, due: Instant::now() })
     }
@@ -147,7 +175,7 @@ mod tests {
     async fn a_late_request_keeps_the_time_at_which_it_was_due() {
         let started = Instant::now().checked_sub(Duration::from_secs(1)).expect("an earlier time");
         let pace = Pace { rate: Some(10), end: End::After(Duration::from_secs(3600)) };
-        let schedule = Schedule { started, pace, next: 5.into() };
+        let schedule = Schedule { started, pace, next: 5.into(), stopped: SetOnce::new() };
         let due = started + Duration::from_millis(500);
         assert_eq!(schedule.next().await, Some(Turn { index: 5, due }));
         schedule.next.store(36_000, Ordering::Relaxed);

@@ -53,7 +53,7 @@ pub(crate) struct Bench {
 impl Bench {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let run = Run::begin(context, &self.prefix).await?;
-        let measured = self.measure(&run).await;
+        let measured = run.measure(self.measure(&run)).await;
         run.end(self.cleanup).await?;
         let answers = measured?;
         let mut text = Text::default();
@@ -74,7 +74,8 @@ impl Bench {
 
     async fn measure(&self, run: &Run<'_>) -> Result<Answers, Failure> {
         let clients = run.clients(self.clients).await?;
-        let connections: Vec<_> = clients.into_iter().map(ClusterConnection).collect();
+        let connect = |client| ClusterConnection { client, interruption: run.interruption.clone() };
+        let connections: Vec<_> = clients.into_iter().map(connect).collect();
         let load = Load {
             workload: self.workload,
             clients: connections.len(),
@@ -90,7 +91,8 @@ impl Bench {
             Some(error) => Failure::request(error, None),
             None => Failure::error(error.to_string()),
         })?;
-        let mut answers = clients.run(Pace { rate: self.rate, end: End::After(self.time) }).await;
+        let pace = Pace { rate: self.rate, end: End::After(self.time) };
+        let mut answers = clients.run_until(pace, run.interruption.clone().arrival()).await;
         answers.errors.extend(clients.finish().await.err());
         Ok(answers)
     }

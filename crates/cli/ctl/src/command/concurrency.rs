@@ -5,7 +5,6 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use clap::Args;
-use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{bytes, text};
@@ -14,7 +13,8 @@ use ctl_core::output::Output;
 use metastore_client::Error;
 use metastore_client::concurrency::{Election, Mutex, Session};
 use metastore_proto::etcdserverpb as pb;
-use tokio::signal::unix::SignalKind;
+
+use crate::interrupts::Interrupts;
 
 /// Waits for a lock, and holds it while a command runs, or until it is interrupted.
 ///
@@ -83,13 +83,7 @@ pub(crate) fn exit_text(status: ExitStatus) -> String {
 
 /// Waits for SIGINT or SIGTERM.
 async fn interrupted() -> Result<(), Failure> {
-    let failed = |error| Failure::io("listen for signals", &error);
-    let mut interrupt = signals::catch(SignalKind::interrupt()).map_err(failed)?;
-    let mut terminate = signals::catch(SignalKind::terminate()).map_err(failed)?;
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
+    Interrupts::catch()?.next().await;
     Ok(())
 }
 

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, say};
@@ -28,10 +27,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 use tonic::body::Body;
 
+use crate::interrupts::Interrupts;
 use gate::Gate;
 use relay::Relay;
 
@@ -66,9 +65,7 @@ impl Console {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port)).await.map_err(failed)?;
         let gate = Gate::new(listener.local_addr().map_err(failed)?.port())?;
         let relay = Relay::connect(context).await?;
-        let catch = |kind| signals::catch(kind).map_err(|it| Failure::io("wait for signals", &it));
-        let (mut interrupt, mut terminate) =
-            (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?);
+        let mut interrupts = Interrupts::catch()?;
         if output.format == Format::Json {
             print_line(json!({ "url": gate.link(), "endpoint": relay.endpoint() }))?;
         } else {
@@ -86,8 +83,7 @@ impl Console {
                     Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
                 },
                 () = server.logged_out.notified() => break,
-                _ = interrupt.recv() => break,
-                _ = terminate.recv() => break,
+                _ = interrupts.next() => break,
             }
         }
         server.relay.log_out().await;

@@ -1,11 +1,8 @@
 //! Requests of several clients at the same time, and how they were answered: for `bench` and `check`.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::output::Text;
@@ -13,7 +10,13 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use metastore_client::{Client, Error, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
-use tokio::signal::unix::SignalKind;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::interrupts::{Interrupts, interrupted};
+
+/// After an interruption, the clients have the time of one request and this margin to end.
+const END_MARGIN: Duration = Duration::from_secs(1);
 
 // No documentation: it would replace that of the commands.
 #[derive(Args, Clone, Copy, Debug)]
@@ -31,6 +34,33 @@ pub(super) struct Run<'a> {
     context: &'a Context,
     pub(super) cluster: Cluster,
     pub(super) prefix: &'a str,
+    pub(super) interruption: Interruption,
+}
+
+/// Whether Ctrl-C or SIGTERM has arrived. No client may begin a write after that.
+#[derive(Clone)]
+pub(super) struct Interruption(watch::Receiver<bool>);
+
+impl Interruption {
+    fn catch() -> Result<Interruption, Failure> {
+        let mut interrupts = Interrupts::catch()?;
+        let (sender, receiver) = watch::channel(false);
+
+        tokio::spawn(async move {
+            interrupts.next().await;
+            sender.send_replace(true);
+        });
+        Ok(Interruption(receiver))
+    }
+
+    pub(super) fn has_arrived(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    pub(super) async fn arrival(mut self) {
+        // The sender ends early only with the runtime.
+        let _ = self.0.wait_for(|has_arrived| *has_arrived).await;
+    }
 }
 
 impl<'a> Run<'a> {
@@ -40,17 +70,34 @@ impl<'a> Run<'a> {
         let cluster = context.connect().await?;
         let get = Get::range(KeyRange::prefix(prefix)).limit(1).keys_only();
         if cluster.client.get(get).await?.kvs.is_empty() {
-            return Ok(Run { context, cluster, prefix });
+            return Ok(Run { context, cluster, prefix, interruption: Interruption::catch()? });
         }
-        let program = &context.program;
         let failure = Failure::new(Exit::InvalidInput, format!("prefix {prefix:?} has keys"));
-        Err(failure.advise(format!("Delete them with `{program} del --prefix {prefix}`.")))
+        Err(failure.advise(deletion_advice(context, prefix)))
+    }
+
+    /// Waits for `work`, which must end soon after an interruption. It fails then, but only after
+    /// the last response, so that no put follows the deletion of the keys.
+    pub(super) async fn measure<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        // Writes have a time limit, but streams have none.
+        let overdue = async {
+            self.interruption.clone().arrival().await;
+            sleep(self.context.options.command_timeout.saturating_add(END_MARGIN)).await;
+        };
+
+        tokio::select! {
+            result = work => if self.interruption.has_arrived() { Err(interrupted()) } else { result },
+            () = overdue => Err(interrupted()),
+        }
     }
 
     /// Clients with a connection each, at least one.
     pub(super) async fn clients(&self, count: usize) -> Result<Vec<Client>, Failure> {
         let mut clients = vec![self.cluster.client.clone()];
-        while clients.len() < count {
+        while clients.len() < count && !self.interruption.has_arrived() {
             clients.push(self.context.connect().await?.client);
         }
         Ok(clients)
@@ -58,7 +105,11 @@ impl<'a> Run<'a> {
 
     /// Deletes the keys. They must not stay, whatever has failed.
     pub(super) async fn end(self, cleanup: Cleanup) -> Result<(), Failure> {
-        let revision = self.cluster.client.delete(KeyRange::prefix(self.prefix)).await?.revision;
+        let advice =
+            format!("The keys may be left. {}", deletion_advice(self.context, self.prefix));
+        let deleted = self.cluster.client.delete(KeyRange::prefix(self.prefix)).await;
+        let revision = deleted.map_err(|error| Failure::from(error).advise(advice))?.revision;
+
         if cleanup.auto_compact {
             self.cluster.call(pb::CompactionRequest { revision, physical: true }).await?;
         }
@@ -69,6 +120,10 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+fn deletion_advice(context: &Context, prefix: &str) -> String {
+    format!("Delete them with `{} del --prefix {prefix}`.", context.program)
 }
 
 /// The answers to some requests.
@@ -105,30 +160,15 @@ pub(super) fn report_errors(errors: &mut [String], text: &mut Text) {
 }
 
 /// Lets each client `send` its requests, and returns all answers.
-///
-/// Ctrl-C sets the flag that `send` gets. This then fails, but only after the last answer, so that
-/// no put follows the deletion of the keys.
 pub(super) async fn send_all<F>(
     clients: Vec<Client>,
-    send: impl Fn(Client, Arc<AtomicBool>) -> F,
+    send: impl Fn(Client) -> F,
 ) -> Result<Answers, Failure>
 where
     F: Future<Output = Answers> + Send + 'static,
 {
-    let mut interrupt = signals::catch(SignalKind::interrupt())
-        .map_err(|error| Failure::error(error.to_string()))?;
-    let is_interrupted = Arc::new(AtomicBool::new(false));
-
-    let spawn = |client| tokio::spawn(send(client, Arc::clone(&is_interrupted)).boxed());
-    let mut senders = join_all(clients.into_iter().map(spawn));
-    let results = tokio::select! {
-        results = &mut senders => results,
-        _ = interrupt.recv() => {
-            is_interrupted.store(true, Ordering::Relaxed);
-            senders.await;
-            return Err(Failure::new(Exit::Interrupted, "interrupted"));
-        }
-    };
+    let spawn = |client| tokio::spawn(send(client).boxed());
+    let results = join_all(clients.into_iter().map(spawn)).await;
 
     let mut all = Answers::default();
     for result in results {

@@ -10,9 +10,8 @@ use std::ffi::OsString;
 use std::time::SystemTime;
 
 use clap::{ArgGroup, Args};
-use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
-use ctl_core::failure::{Exit, Failure};
+use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
 use ctl_core::output::{Progress, Unit, shown};
@@ -22,8 +21,8 @@ use key_tools::restore::{self, Counts, Step};
 use key_tools::store::{Selection, Store as _, is_compacted, newest_revision};
 use key_tools::undo::Revisions;
 use key_tools::writes::{Order, Outcome};
-use tokio::signal::unix::SignalKind;
 
+use crate::interrupts::{Interrupts, interrupted};
 use crate::revision_times::{boundary, parse_time};
 use backup::{Backup, Earlier, Origin};
 pub(crate) use undo::Undo;
@@ -186,18 +185,14 @@ impl Preview {
 
     /// Makes the changes. After an error or a signal, it says how far it came.
     async fn write(&self, context: &Context, cluster: &Cluster) -> Result<(), Failure> {
-        let catch =
-            |kind| signals::catch(kind).map_err(|error| Failure::io("catch signals", &error));
-        let (mut interrupt, mut terminate) =
-            (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?);
+        let mut interrupts = Interrupts::catch()?;
         let writes: Vec<_> = self.steps.iter().filter_map(Step::write).collect();
         let mut outcome = Outcome::default();
         let progress = Progress::new("write", Unit::Items("keys"), writes.len() as u64);
         let writing = outcome.write(cluster, &writes, Order::Any, |done| progress.add(done as u64));
         let written = tokio::select! {
             written = writing => written,
-            _ = interrupt.recv() => Err(Failure::new(Exit::Interrupted, "interrupted")),
-            _ = terminate.recv() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+            _ = interrupts.next() => Err(interrupted()),
         };
         drop(progress);
         let Err(failure) = written else { return self.print_outcome(context, &outcome) };

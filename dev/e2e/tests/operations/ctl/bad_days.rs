@@ -183,18 +183,31 @@ fn requests_are_measured() {
 }
 
 #[test]
-fn an_interrupted_check_deletes_its_keys() {
+fn an_interrupted_benchmark_or_check_deletes_its_keys() {
     let member = Member::each().next().expect("MetaStore");
     let first_key = || member.run("get check/ --prefix --keys-only --limit=1");
 
-    for line in ["check perf --prefix=check/", "check datascale --load=m --prefix=check/"] {
-        let mut check = member.start_in_background(line);
-        until("it writes", async || first_key().starts_with("check/").then_some(()));
+    for line in [
+        "check perf",
+        "check datascale --load=m",
+        "bench put --time=1h",
+        // Its last client is due long after the end of the test.
+        "bench put --time=1h --rate=1 --clients=200",
+        // It is interrupted while it writes the keys that it would read.
+        "bench get --keys=4000000000 --value-bytes=1",
+        "bench kubernetes --time=1h",
+    ] {
+        for signal in [Signal::INT, Signal::TERM] {
+            let whole_line = format!("{line} --prefix=check/ --command-timeout=1h");
+            let mut check = member.start_in_background(&whole_line);
+            until("it writes", async || first_key().starts_with("check/").then_some(()));
 
-        let process = Pid::from_raw(check.id().cast_signed()).expect("it is not 0");
-        kill_process(process, Signal::INT).expect("it runs");
+            let process = Pid::from_raw(check.id().cast_signed()).expect("it is not 0");
+            kill_process(process, signal).expect("it runs");
 
-        assert_eq!(check.wait().and_then(|status| status.code()), Some(5), "{line}");
-        assert_eq!(first_key(), "", "{line}");
+            assert_eq!(check.wait().and_then(|status| status.code()), Some(5), "{line}");
+            assert_eq!(first_key(), "", "{line}");
+            assert_eq!(member.run("lease list"), "found 0 leases\n", "{line}");
+        }
     }
 }

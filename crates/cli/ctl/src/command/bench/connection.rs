@@ -12,8 +12,14 @@ use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 use workload::{Connection, Error, Method, Stream, Watchers, Wire};
 
+use crate::command::load::Interruption;
+
 #[derive(Clone)]
-pub(super) struct ClusterConnection(pub(super) Client);
+pub(super) struct ClusterConnection {
+    pub(super) client: Client,
+    /// After it, calls fail, except those that revoke leases. That ends a preparation too.
+    pub(super) interruption: Interruption,
+}
 
 pub(super) struct ClusterStream<M, R> {
     /// `None` after the last request.
@@ -24,16 +30,32 @@ pub(super) struct ClusterStream<M, R> {
 /// The numbers of events of watchers, which resume at another member.
 pub(super) struct ClusterWatchers(SelectAll<BoxStream<'static, Result<usize, Error>>>);
 
+impl ClusterConnection {
+    async fn check_interruption(&self) -> Result<(), Error> {
+        if !self.interruption.has_arrived() {
+            return Ok(());
+        }
+
+        // Otherwise a client would repeat its call forever, on the thread that must stop the run.
+        tokio::task::yield_now().await;
+        Err(Error::new("interrupted"))
+    }
+}
+
 impl Connection for ClusterConnection {
     type Stream<M: Wire, R: Wire> = ClusterStream<M, R>;
     type Watchers = ClusterWatchers;
 
     async fn call<M: Wire, R: Wire>(&self, method: Method, request: M) -> Result<R, Error> {
+        if method.path != Method::REVOKE.path {
+            self.check_interruption().await?;
+        }
+
         let path = || PathAndQuery::from_static(method.path);
         let send = |channel, request| async move {
             ready(channel).await?.unary(request, path(), ProstCodec::default()).await
         };
-        self.0.call(rpc(method), request, send).await.map_err(Error::new)
+        self.client.call(rpc(method), request, send).await.map_err(Error::new)
     }
 
     async fn open<M: Wire, R: Wire>(
@@ -52,7 +74,7 @@ impl Connection for ClusterConnection {
             let responses = grpc.streaming(request, path(), ProstCodec::default()).await?;
             Ok(responses.map(|responses| ClusterStream { requests, responses }))
         };
-        self.0.call(rpc(method), first, open).await.map_err(Error::new)
+        self.client.call(rpc(method), first, open).await.map_err(Error::new)
     }
 
     async fn watch(&self, watchers: Vec<WatchCreateRequest>) -> Result<ClusterWatchers, Error> {
@@ -67,14 +89,18 @@ impl Connection for ClusterConnection {
                 let events = watcher.next().await;
                 Some((events.map(|events| events.len()).map_err(Error::new), watcher))
             };
-            all.push(stream::unfold(self.0.watch(watch).await.map_err(Error::new)?, next).boxed());
+            all.push(
+                stream::unfold(self.client.watch(watch).await.map_err(Error::new)?, next).boxed(),
+            );
         }
         Ok(ClusterWatchers(all))
     }
 
     async fn put_all(&self, puts: Vec<PutRequest>) -> Result<(), Error> {
+        self.check_interruption().await?;
+
         let batch = BatchPut::new(puts.into_iter().map(|put| Put::new(put.key, put.value)));
-        self.0.batch_put(batch.atomic()).await.map(drop).map_err(Error::new)
+        self.client.batch_put(batch.atomic()).await.map(drop).map_err(Error::new)
     }
 }
 

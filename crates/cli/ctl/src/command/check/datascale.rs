@@ -1,7 +1,7 @@
 //! `check datascale`: the memory that a member needs for its data.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use clap::Args;
@@ -40,7 +40,7 @@ impl Datascale {
                 "Start data scale check for work load [{keys} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]."
             ))?;
         }
-        let written = write(&run, load).await;
+        let written = run.measure(write(&run, load)).await;
         let after = memory_bytes(context, "after").await;
         run.end(self.cleanup).await?;
         let (mut answers, megabytes) = (written?, (after? - before) / f64::from(1024 * 1024));
@@ -81,12 +81,12 @@ async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
 async fn write(run: &Run<'_>, load: Load) -> Result<Answers, Failure> {
     let begun = Arc::new(AtomicU32::new(0));
     let progress = Arc::new(Progress::new("write", Unit::Items("keys"), load.amount.into()));
-    let write_some = |client: Client, is_interrupted: Arc<AtomicBool>| {
+    let write_some = |client: Client| {
+        let interruption = run.interruption.clone();
         let (prefix, begun, progress) = (run.prefix.to_owned(), begun.clone(), progress.clone());
         async move {
             let mut answers = Answers::default();
-            while begun.fetch_add(1, Ordering::Relaxed) < load.amount
-                && !is_interrupted.load(Ordering::Relaxed)
+            while begun.fetch_add(1, Ordering::Relaxed) < load.amount && !interruption.has_arrived()
             {
                 let key = random_key(&prefix, KEY_BYTES);
                 answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;

@@ -1,7 +1,6 @@
 //! `check perf`: whether a cluster is fast enough.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -13,7 +12,9 @@ use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Load;
-use crate::command::load::{Answers, Cleanup, Run, random_key, report_errors, send_all};
+use crate::command::load::{
+    Answers, Cleanup, Interruption, Run, random_key, report_errors, send_all,
+};
 
 /// The time in which the writes are measured.
 const DURATION: Duration = Duration::from_secs(60);
@@ -41,7 +42,7 @@ impl Perf {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let load = Load::named(&self.load, [150, 1000, 8000, 15_000])?;
         let run = Run::begin(context, &self.prefix).await?;
-        let measured = measure(&run, load).await;
+        let measured = run.measure(measure(&run, load)).await;
         run.end(self.cleanup).await?;
         let (answers, elapsed) = measured?;
         report(context, answers, elapsed, load)
@@ -53,8 +54,15 @@ async fn measure(run: &Run<'_>, load: Load) -> Result<(Answers, Duration), Failu
     let started = Instant::now();
     let total = u64::from(load.amount) * DURATION.as_secs();
     let progress = Arc::new(Progress::new("write", Unit::Items("keys"), total));
-    let write = |client, is_interrupted| {
-        write(client, prefix.to_owned(), load, started, Arc::clone(&progress), is_interrupted)
+    let write = |client| {
+        write(
+            client,
+            prefix.to_owned(),
+            load,
+            started,
+            Arc::clone(&progress),
+            run.interruption.clone(),
+        )
     };
     let answers = send_all(clients, write).await?;
     Ok((answers, started.elapsed()))
@@ -67,14 +75,18 @@ async fn write(
     load: Load,
     started: Instant,
     progress: Arc<Progress>,
-    is_interrupted: Arc<AtomicBool>,
+    interruption: Interruption,
 ) -> Answers {
     let clients = u32::try_from(load.clients).unwrap_or(u32::MAX);
     let mut ticks = interval(Duration::from_secs(1) * clients / load.amount);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut answers = Answers::default();
-    while started.elapsed() < DURATION && !is_interrupted.load(Ordering::Relaxed) {
+    while started.elapsed() < DURATION {
         ticks.tick().await;
+        if interruption.has_arrived() {
+            break;
+        }
+
         let key = random_key(&prefix, KEY_BYTES);
         answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;
         progress.add(1);

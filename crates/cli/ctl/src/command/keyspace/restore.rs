@@ -4,7 +4,6 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::Args;
-use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces::{Digest, Ending, EtcdFile, UnfinishedRestore, find};
@@ -14,6 +13,7 @@ use metastore_proto::metastore::v1 as own_pb;
 use super::note_first_tenant;
 use super::settings::Settings;
 use crate::complete;
+use crate::interrupts::Interrupts;
 
 /// Creates a keyspace from a snapshot in etcd's format, or replaces one.
 ///
@@ -51,10 +51,11 @@ impl Restore {
             context.confirm(&format!("This replaces all data of the keyspace {name}"))?;
         }
         let settings = self.settings.into();
+        let mut interrupts = Interrupts::catch()?;
         let mut restore = UnfinishedRestore::begin(&client, name, settings, replace).await?;
         let sent = tokio::select! {
             sent = restore.send(file) => sent,
-            _ = signals::ctrl_c() => Err(Failure::error("interrupted")),
+            _ = interrupts.next() => Err(Failure::error("interrupted")),
         };
         let ending = Ending { follow: self.follow, only_if_unused: false };
         let restored = restore.end(sent, ending).await?;
