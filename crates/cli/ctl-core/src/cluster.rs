@@ -5,7 +5,7 @@ mod regions;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::calls::{Call, undecodable};
 use crate::failure::{Exit, Failure};
 use crate::input;
 use crate::options::Options;
-use crate::output::{Output, Progress, Text, print_json, say};
+use crate::output::{Output, Progress, Text, print_json, say, say_part};
 pub use store::WatchStream;
 
 /// The size limit of a request, if the options do not set one.
@@ -174,8 +174,7 @@ impl Context {
             return Ok(());
         }
         let place = self.describe(&self.options.endpoints);
-        // The answer is read from the terminal in any case.
-        let _ = write!(std::io::stderr(), "{what}. The cluster is {place}. Go on? [y/N] ");
+        say_part(format_args!("{what}. The cluster is {place}. Go on? [y/N] "));
         match input::read_word()?.to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(Failure::error("nothing was changed")),

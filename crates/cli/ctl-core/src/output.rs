@@ -15,11 +15,12 @@ mod change;
 pub mod json;
 mod key_values;
 mod quote;
+mod terminal;
+mod value;
 
 use std::fmt::Display;
 use std::io::Write as _;
 
-use conventions::progress;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 
@@ -30,6 +31,8 @@ pub use conventions::{Table, size};
 use json::Named;
 pub(crate) use quote::ESCAPES;
 pub use quote::{printable, quoted, shown, shown_json};
+pub use terminal::{say, say_part};
+pub use value::inline_value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -70,7 +73,7 @@ impl Output {
     pub fn message(self, message: &impl Named) -> Result<(), Failure> {
         match self.format {
             Format::Json => print_line(json::message(message, false)),
-            Format::Protobuf => print(&message.encode_to_vec()),
+            Format::Protobuf => Text::from(message.encode_to_vec()).print(),
             _ => Err(self.unsupported()),
         }
     }
@@ -101,9 +104,16 @@ impl Output {
 
     /// Prints a table in the formats `simple` and `table`.
     pub fn table(self, table: &Table) -> Result<(), Failure> {
+        // The widths of the columns must include the escapes.
+        let shown_row = |row: &Vec<String>| {
+            row.iter().map(|cell| shown(cell.as_bytes()).into_owned()).collect()
+        };
+        let rows = table.rows.iter().map(shown_row).collect();
+        let table = Table { columns: table.columns.clone(), rows };
+
         match self.format {
-            Format::Simple => print(table.simple().as_bytes()),
-            Format::Table => print(table.framed().as_bytes()),
+            Format::Simple => Text::from(table.simple().into_bytes()).print(),
+            Format::Table => Text::from(table.framed().into_bytes()).print(),
             _ => Err(self.unsupported()),
         }
     }
@@ -130,7 +140,7 @@ pub fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
 
 /// Prints one line, whatever the output format is.
 pub fn print_line(line: impl Display) -> Result<(), Failure> {
-    print(format!("{line}\n").as_bytes())
+    Text::from(format!("{line}\n").into_bytes()).print()
 }
 
 /// Prints one line of JSON.
@@ -138,29 +148,46 @@ pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
     print_line(shown_json(value.to_string()))
 }
 
-/// Prints one line to standard error.
-pub fn say(line: impl Display) {
-    // Nobody is left to tell if standard error is closed.
-    let _ = progress::hidden(|| writeln!(std::io::stderr(), "{line}"));
-}
-
 /// Text for standard output. Keys and values may be any bytes.
 #[derive(Debug, Default)]
-pub struct Text(Vec<u8>);
+pub struct Text {
+    bytes: Vec<u8>,
+    signs: Vec<Sign>,
+}
+
+/// A byte of a [`Text`] that has a colour on a terminal.
+#[derive(Debug)]
+struct Sign {
+    index: usize,
+    change: Change,
+}
+
+impl From<Vec<u8>> for Text {
+    fn from(bytes: Vec<u8>) -> Text {
+        Text { bytes, signs: Vec::new() }
+    }
+}
 
 impl Text {
     pub fn line(&mut self, line: impl Display) {
-        writeln!(self.0, "{line}").expect("a vector can be written");
+        writeln!(self.bytes, "{line}").expect("a vector can be written");
     }
 
     pub fn bytes(&mut self, line: &[u8]) {
-        self.0.extend_from_slice(line);
-        self.0.push(b'\n');
+        self.bytes.extend_from_slice(line);
+        self.bytes.push(b'\n');
     }
 
-    /// A line with a key, in an output that etcdctl does not have: see [`shown`].
+    /// A line with a key or a name, which stays one line on a terminal: see [`shown`].
     pub fn key(&mut self, key: &[u8]) {
-        if *quote::IS_TERMINAL { self.line(shown(key)) } else { self.bytes(key) }
+        if *terminal::IS_TERMINAL { self.line(shown(key)) } else { self.bytes(key) }
+    }
+
+    /// A line that begins with the sign of a change.
+    pub fn change(&mut self, change: Change, rest: impl Display) {
+        self.signs.push(Sign { index: self.bytes.len(), change });
+        self.bytes.push(change.sign());
+        self.line(format_args!(" {rest}"));
     }
 
     /// A line of the format `fields`.
@@ -178,12 +205,8 @@ impl Text {
         self.field("RaftTerm", header.raft_term);
     }
 
-    pub fn print(&self) -> Result<(), Failure> {
-        print(&self.0)
-    }
-
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 
@@ -201,15 +224,4 @@ pub fn lease_id(id: i64, hex: bool) -> String {
 pub fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     format!("[{}]", items.join(" "))
-}
-
-/// Writes to standard output. The end of the reader, such as `head`, is no failure of the command.
-fn print(bytes: &[u8]) -> Result<(), Failure> {
-    let mut output = std::io::stdout().lock();
-    let mut write = || output.write_all(bytes).and_then(|()| output.flush());
-    let written = if *quote::IS_TERMINAL { progress::hidden(write) } else { write() };
-    written.map_err(|error| match error.kind() {
-        std::io::ErrorKind::BrokenPipe => Failure::reported(),
-        _ => Failure::io("write the output", &error),
-    })
 }

@@ -32,12 +32,13 @@ mod regions;
 mod revision_times;
 
 use std::ffi::OsString;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces;
+use ctl_core::output::say_part;
 
 use crate::command::Cli;
 use crate::environment::Parsed;
@@ -59,8 +60,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, host: Host) -> ExitCod
             if cli::program_name(&arguments) == "etcdctl" && !std::io::stderr().is_terminal() {
                 failure = failure.without_advice();
             }
-            // Nobody is left to tell if standard error is closed.
-            let _ = write!(std::io::stderr(), "{failure}");
+            say_part(&failure);
             failure.exit_code()
         }
     }
@@ -82,8 +82,7 @@ fn execute(arguments: &[OsString], host: Host) -> Result<(), Failure> {
     let result = runtime.block_on(async {
         let options = discovery::resolve(cli.options.with_password_read()?).await?;
         if options.debug {
-            // The command runs even if standard error is closed.
-            let _ = write!(std::io::stderr(), "{}", options.describe());
+            say_part(options.describe());
         }
         let has_keyspace =
             options.keyspace.as_deref().is_some_and(|name| name != keyspaces::DEFAULT);

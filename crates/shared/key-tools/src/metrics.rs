@@ -39,6 +39,18 @@ impl Metrics {
         Metrics(self.0.iter().map(change).collect())
     }
 
+    /// The series that have none of these values of a label.
+    pub fn without(&self, name: &str, values: &[&str]) -> Metrics {
+        let has_value = |series: &str| {
+            let labels = series.split_once('{').map_or("", |(_, rest)| rest.trim_end_matches('}'));
+            label(labels, name).is_some_and(|value| values.contains(&value))
+        };
+
+        let mut kept = self.clone();
+        kept.0.retain(|series, _| !has_value(series));
+        kept
+    }
+
     /// The series of this name, with their labels: `a="1",b="2"`.
     pub fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         // Other names that begin like this one lie in between.

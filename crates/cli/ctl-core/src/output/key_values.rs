@@ -18,7 +18,7 @@ impl Output {
     /// Only the values, in simple format.
     pub fn values(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
         let mut text = Text::default();
-        answer.kvs.iter().for_each(|kv| self.add_bytes(&mut text, &kv.value));
+        answer.kvs.iter().for_each(|kv| self.add_bytes(&mut text, &kv.value, Text::value));
         text.print()
     }
 
@@ -133,8 +133,8 @@ impl Output {
     /// Adds a key with its value.
     fn add(self, text: &mut Text, prefix: &str, kv: &KeyValue) {
         if self.is_simple() {
-            self.add_bytes(text, &kv.key);
-            self.add_bytes(text, &kv.value);
+            self.add_bytes(text, &kv.key, Text::key);
+            self.add_bytes(text, &kv.value, Text::value);
             return;
         }
         let name = |name: &str| format!("{prefix}{name}");
@@ -146,11 +146,11 @@ impl Output {
         text.field(&name("Lease"), lease_id(kv.lease, self.hex));
     }
 
-    fn add_bytes(self, text: &mut Text, bytes: &[u8]) {
+    fn add_bytes(self, text: &mut Text, bytes: &[u8], add: fn(&mut Text, &[u8])) {
         if self.hex {
             text.line(bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>());
         } else {
-            text.bytes(bytes);
+            add(text, bytes);
         }
     }
 }

@@ -1,11 +1,8 @@
 //! The escapes of Go: in double quotes, as in the format `fields`, and for keys on a terminal.
 
 use std::borrow::Cow;
-use std::io::IsTerminal as _;
-use std::sync::LazyLock;
 
-/// Whether standard output is a terminal.
-pub(super) static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
+use super::terminal::IS_TERMINAL;
 
 /// The characters that are written as a backslash and a second character.
 pub(crate) const ESCAPES: [(char, char); 9] = [
@@ -34,6 +31,32 @@ pub fn shown(bytes: &[u8]) -> Cow<'_, str> {
 /// Without quotes, a quote and a backslash need no escape.
 pub fn printable(bytes: &[u8]) -> String {
     escaped(bytes, &ESCAPES[2..])
+}
+
+/// Lines of text for a terminal. It keeps their layout, and valid JSON keeps its meaning.
+pub(super) fn harmless(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+
+    for chunk in bytes.utf8_chunks() {
+        let mut characters = chunk.valid().chars().peekable();
+        while let Some(character) = characters.next() {
+            match character {
+                '\n' | '\t' => text.push(character),
+                // Without a line break, it would let the next text overwrite the line.
+                '\r' if characters.peek() == Some(&'\n') => text.push(character),
+                '\x7f' => text += "\\u007f",
+                _ if is_executed(character) => text += &printable(character.to_string().as_bytes()),
+                _ => text.push(character),
+            }
+        }
+        text += &printable(chunk.invalid());
+    }
+    text
+}
+
+/// Whether it is a command to a terminal, or reorders the text around it.
+fn is_executed(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// JSON with the same meaning for standard output. Its library escapes only the control characters below the space.
@@ -98,4 +121,13 @@ fn a_terminal_gets_no_control_characters() {
     let json = printable_json(&serde_json::to_string(key).expect("a string"));
     assert_eq!(json, r#""a\u001b\u007f\u009b\udb40\udc01 ä""#);
     assert_eq!(serde_json::from_str::<String>(&json).expect("JSON"), key);
+}
+
+#[test]
+fn harmless_text_keeps_its_layout() {
+    let plain = "a\tb\r\n\\ \"ä\u{a0}日\u{200d}\"\n";
+    assert_eq!(harmless(plain.as_bytes()), plain);
+
+    let text = harmless(b"\x1b[2J\rx\x08\xc2\x9b\x9b\xe2\x80\xae\x7f\r");
+    assert_eq!(text, r"\x1b[2J\rx\b\u009b\x9b\u202e\u007f\r");
 }

@@ -9,7 +9,7 @@ use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
-use ctl_core::output::{Change, print_json, print_line, quoted, shown};
+use ctl_core::output::{Change, Text, inline_value, print_json, shown};
 use key_tools::differences::{Pair, Pairs};
 use key_tools::json_line::JsonLine;
 use key_tools::store::{Selection, Store as _, newest_revision};
@@ -61,13 +61,19 @@ impl Diff {
                     value.map(|it| JsonLine::new(&key, (!self.keys_only).then_some(it)))
                 };
                 print_json(&json!({"old": line(old.as_deref()), "new": line(new.as_deref())}))?;
-            } else if self.keys_only {
-                print_line(format_args!("{change} {}", shown(&key)))?;
-            } else {
-                let values: Vec<String> =
-                    [old, new].iter().flatten().map(|it| quoted(it)).collect();
-                print_line(format_args!("{change} {} {}", shown(&key), values.join(" -> ")))?;
+                continue;
             }
+
+            let mut line = shown(&key).into_owned();
+            if !self.keys_only {
+                let values: Vec<String> =
+                    [old, new].iter().flatten().map(|it| inline_value(it)).collect();
+                line = format!("{line} {}", values.join(" -> "));
+            }
+
+            let mut text = Text::default();
+            text.change(change, line);
+            text.print()?;
         }
         Ok(())
     }

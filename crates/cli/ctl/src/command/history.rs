@@ -7,7 +7,7 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
-use ctl_core::output::{Format, Text, json, print_json, print_line, quoted, say, shown};
+use ctl_core::output::{Format, Text, inline_value, json, print_json, print_line, say, shown};
 use key_tools::changes::{Change, Search};
 use key_tools::history;
 use key_tools::json_line::JsonLine;
@@ -34,7 +34,7 @@ impl History {
             let (revision, kind) = (history::revision(&event), event.r#type().as_str_name());
             match (output.format, &event.kv) {
                 (Format::Simple, Some(kv)) if kind == "PUT" => {
-                    print_line(format_args!("{revision}  {kind} {}", quoted(&kv.value)))
+                    print_line(format_args!("{revision}  {kind} {}", inline_value(&kv.value)))
                 }
                 (Format::Simple, _) => print_line(format_args!("{revision}  {kind}")),
                 (Format::Json, _) => print_line(json::message(&event, false)),

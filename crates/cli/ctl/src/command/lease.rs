@@ -7,7 +7,7 @@ use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::exactly;
 use ctl_core::options::{parse_lease_id, seconds};
-use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted};
+use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted, shown};
 use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
@@ -125,7 +125,7 @@ async fn time_to_live(context: &Context, id: i64, keys: bool) -> Result<(), Fail
         let fields = format!(r#""id":{id},"ttl":{ttl},"granted-ttl":{granted},"keys":{keys}"#);
         return print_json(answer.header, fields);
     }
-    let attached = list(answer.keys.iter().map(|key| String::from_utf8_lossy(key)));
+    let attached = list(answer.keys.iter().map(|key| shown(key)));
     let attached = if keys { format!(", attached keys({attached})") } else { String::new() };
     let line = match (granted, ttl) {
         (0, -1) => format!("lease {id:016x} already expired"),

@@ -7,7 +7,7 @@ use conventions::prefix_end;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::{bytes, exactly, text};
-use ctl_core::output::{Output, Text, quoted};
+use ctl_core::output::{Output, Text, quoted, shown};
 use key_tools::who_can::grants;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
@@ -104,7 +104,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
     let names = answer.roles.iter().map(|role| format!(" {}", quoted(role.as_bytes())));
     output.answer(
         &answer,
-        |text| answer.roles.iter().for_each(|role| text.line(role)),
+        |text| answer.roles.iter().for_each(|role| text.key(role.as_bytes())),
         |text| text.line(format_args!("\"Roles\" :{}", names.collect::<String>())),
     )
 }
@@ -142,7 +142,7 @@ fn add_simple(text: &mut Text, role: &str, permissions: &[Permission]) {
 
 fn range_text(permission: &Permission) -> String {
     let (key, end) = (&permission.key, &permission.range_end);
-    let key_text = String::from_utf8_lossy(key);
+    let key_text = shown(key);
     if end.is_empty() {
         return key_text.into_owned();
     }
@@ -152,7 +152,7 @@ fn range_text(permission: &Permission) -> String {
 }
 
 fn bounds(key: &[u8], end: &[u8]) -> String {
-    let (key, end_text) = (String::from_utf8_lossy(key), String::from_utf8_lossy(end));
+    let (key, end_text) = (shown(key), shown(end));
     match end == OPEN_END {
         true => format!("[{key}, <open ended>"),
         false => format!("[{key}, {end_text})"),

@@ -7,20 +7,21 @@
 //! watch on all keys ──▶ Changes ──▶ the prefixes that change the most
 //! ```
 
+mod keyboard;
 mod keyspaces;
+mod screen;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Args;
-use conventions::duration;
+use conventions::{WAITING_METHODS, duration};
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::join::join_all;
-use ctl_core::output::{Table, Text, shown, size};
+use ctl_core::output::{Table, Text, print_json, shown, size};
 use futures_util::future::join;
 use key_tools::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use key_tools::metrics::{Metrics, label};
@@ -33,9 +34,7 @@ use super::clients::Busiest;
 use super::watch::Watches;
 use crate::http;
 use crate::key_range::KeyRange;
-
-/// Moves to the first line of a terminal, and clears it.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+use screen::{Narrowing, Screen};
 
 const HANDLED: &str = "grpc_server_handled_total";
 
@@ -45,6 +44,7 @@ const GOOD_CODES: [&str; 2] = ["OK", "Canceled"];
 /// Shows requests, latency and size of the members, the busiest keyspaces, the busiest client, and the keys that change the most.
 ///
 /// All changes are sent to this program. If there are many with large values, name a prefix, or leave the keys out.
+/// On a terminal, `q` ends the program.
 #[derive(Args, Debug)]
 pub(crate) struct Top {
     /// Count only changes of keys with this prefix.
@@ -69,6 +69,12 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        // The question needs the keyboard first.
+        let context = context.with_password_asked()?;
+        keyboard::until_quit(self.show(&context)).await
+    }
+
+    async fn show(self, context: &Context) -> Result<(), Failure> {
         if context.options.keyspace.is_some() {
             // With a wrong keyspace, all members would seem to be down.
             if let Err(failure) = context.connect().await
@@ -85,6 +91,8 @@ impl Top {
         };
         let mut members: Vec<Member> = endpoints.into_iter().map(Member::new).collect();
         let mut before = sample(context, &mut members).await;
+        check_tls(&members)?;
+
         let mut tables = 0;
         loop {
             let end = Instant::now() + self.interval;
@@ -102,26 +110,27 @@ impl Top {
             let (counted, client) = join(counting, Busiest::measure(cluster, self.interval)).await;
             counted?;
             let now = sample(context, &mut members).await;
+            let screen = Screen::measure();
             let mut text = Text::default();
-            if std::io::stdout().is_terminal() {
-                text.bytes(CLEAR.as_bytes());
-            }
             let loads: Vec<_> =
                 now.iter().zip(&before).map(|(now, before)| now.load(before)).collect();
             let rows = now.iter().zip(&loads).map(|(now, load)| now.row(load.as_ref())).collect();
-            text.line(Table { columns: COLUMNS.into(), rows }.framed().trim_end());
+            text.line(screen.table(Table { columns: COLUMNS.into(), rows }, &NARROWING));
             let busiest = keyspaces::busiest(&now, &before);
             if !busiest.is_empty() {
-                text.line(keyspaces::table(&busiest).framed().trim_end());
+                text.line(screen.table(keyspaces::table(&busiest), &keyspaces::NARROWING));
             }
             let client = client.add(&mut text);
             let prefixes = changes.as_mut().map(|changes| changes.add(&mut text, self.interval));
             let members: Vec<Value> =
                 now.iter().zip(loads).map(|(now, load)| now.as_json(load)).collect();
-            context.report(
-                &text,
-                &json!({"members": members, "keyspaces": busiest, "prefixes": prefixes, "busiest_client": client}),
-            )?;
+            if context.wants_json() {
+                print_json(
+                    &json!({"members": members, "keyspaces": busiest, "prefixes": prefixes, "busiest_client": client}),
+                )?;
+            } else {
+                screen.cut(&text).print_on_clear_screen()?;
+            }
             before = now;
             tables += 1;
             if tables == self.count {
@@ -143,6 +152,13 @@ const COLUMNS: [&str; 9] = [
     "not applied",
 ];
 
+const NARROWING: Narrowing = Narrowing {
+    short_names: &[
+        "member", "role", "revision", "req/s", "err/s", "p99", "sync p99", "data", "lag",
+    ],
+    optional: &["revision", "lag", "data", "sync p99", "err/s", "p99", "req/s"],
+};
+
 /// The time in which a member answers if it is not down. The table waits for all of them.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -150,6 +166,17 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct Member {
     endpoint: String,
     cluster: Option<Cluster>,
+    /// That of the last attempt.
+    failure: Option<Failure>,
+}
+
+/// With wrong certificates, all members would seem to be down.
+fn check_tls(members: &[Member]) -> Result<(), Failure> {
+    let tls_failure =
+        |member: &Member| member.failure.clone().filter(|it| it.tls_advice().is_some());
+    let failures: Option<Vec<Failure>> = members.iter().map(tls_failure).collect();
+
+    failures.and_then(|mut failures| failures.pop()).map_or(Ok(()), Err)
 }
 
 async fn sample(context: &Context, members: &mut [Member]) -> Vec<Sample> {
@@ -158,11 +185,12 @@ async fn sample(context: &Context, members: &mut [Member]) -> Vec<Sample> {
 
 impl Member {
     fn new(endpoint: String) -> Member {
-        Member { endpoint, cluster: None }
+        Member { endpoint, cluster: None, failure: None }
     }
 
     async fn sample(&mut self, context: &Context) -> Sample {
         let asking = timeout(PATIENCE, self.ask(context)).await;
+        self.failure = asking.as_ref().ok().and_then(|asked| asked.as_ref().err().cloned());
         let (status, metrics) = match asking {
             Ok(Ok((status, metrics))) => (Some(status), metrics),
             Ok(Err(_)) | Err(_) => {
@@ -237,7 +265,7 @@ impl Sample {
             revision: header.revision,
             requests_per_second: requests,
             errors_per_second: errors,
-            request_seconds_p99: recent.quantile(CALLS, SINGLE_CALLS, 0.99),
+            request_seconds_p99: request_seconds_p99(&recent),
             sync_seconds_p99: recent.quantile(SYNCS, "", 0.99),
             size_bytes: u64::try_from(status.db_size).unwrap_or(0),
             entries_not_applied: status.raft_index.saturating_sub(status.raft_applied_index),
@@ -270,6 +298,10 @@ impl Sample {
         object["endpoint"] = self.endpoint.clone().into();
         object
     }
+}
+
+fn request_seconds_p99(recent: &Metrics) -> Option<f64> {
+    recent.without("grpc_method", &WAITING_METHODS).quantile(CALLS, SINGLE_CALLS, 0.99)
 }
 
 /// Counts changes by the prefix of their keys.
@@ -335,4 +367,20 @@ impl Changes {
         });
         rates.collect()
     }
+}
+
+#[test]
+fn calls_that_wait_on_purpose_have_no_latency() {
+    let p99_with = |slow_method: &str| {
+        let buckets = [("Put", 1, 10), ("Put", 9, 10), (slow_method, 1, 0), (slow_method, 9, 10)];
+        let lines = buckets.map(|(method, end, count)| {
+            format!(
+                "{CALLS}_bucket{{grpc_method=\"{method}\",{SINGLE_CALLS},le=\"{end}\"}} {count}\n"
+            )
+        });
+        request_seconds_p99(&Metrics::parse(&lines.concat())).map(f64::round)
+    };
+
+    assert_eq!(["Lock", "Campaign", "ClientList"].map(p99_with), [Some(1.0); 3]);
+    assert_eq!(p99_with("Unlock"), Some(9.0));
 }

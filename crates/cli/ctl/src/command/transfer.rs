@@ -262,7 +262,7 @@ async fn compare(
                 Some(_) => continue,
             };
             keys.insert(&kv.key);
-            text.line(format_args!("{change} {}", shown(&kv.key)));
+            text.change(change, shown(&kv.key));
         }
         progress.add(batch.len() as u64);
     }

@@ -4,7 +4,7 @@ use clap::{ArgAction, Subcommand};
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::{exactly, new_password, piped_password, read_word};
-use ctl_core::output::{Format, Text, print_line};
+use ctl_core::output::{Format, Text, print_line, shown};
 use metastore_proto::authpb::UserAddOptions;
 use metastore_proto::etcdserverpb as pb;
 
@@ -144,7 +144,8 @@ async fn get(context: &Context, name: String, detail: bool) -> Result<(), Failur
     let (output, cluster) = (context.output()?, context.connect().await?);
     let answer = cluster.call(pb::AuthUserGetRequest { name: name.clone() }).await?;
     if !detail {
-        let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
+        let roles: String =
+            answer.roles.iter().map(|role| format!(" {}", shown(role.as_bytes()))).collect();
         return output.line(&answer, format_args!("User: {name}\nRoles:{roles}"));
     }
     // As JSON, the first line has the names of the roles, and the others have their permissions.
@@ -169,6 +170,6 @@ async fn list(context: &Context) -> Result<(), Failure> {
         return output.message(&answer);
     }
     let mut text = Text::default();
-    answer.users.iter().for_each(|user| text.line(user));
+    answer.users.iter().for_each(|user| text.key(user.as_bytes()));
     text.print()
 }

@@ -5,15 +5,13 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use conventions::WAITING_METHODS;
 use parking_lot::Mutex;
 use prometheus::proto::{Metric, MetricFamily};
 use thread_group::Local;
 
 /// Both ends of each interval. A sample takes less than a kilobyte.
 pub(super) const SAMPLES_MAX: usize = 121;
-
-/// These methods wait on purpose, so their time is no latency.
-const WAITING_METHODS: [&str; 3] = ["Lock", "Campaign", "ClientList"];
 
 static SAMPLES: Local<Mutex<VecDeque<Sample>>> = Local::new(Mutex::default);
 

@@ -115,8 +115,6 @@ fn control_characters_of_keys_are_escaped_only_on_a_terminal() {
     }
     let text = member.run_on_terminal("export", "");
     assert!(text.contains(r"a\u001b]0;title\u0007\u009b"), "{text:?}");
-    // As in etcdctl.
-    assert!(member.run_on_terminal("get a --prefix", "").contains(key));
 }
 
 #[test]

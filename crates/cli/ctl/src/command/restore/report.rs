@@ -2,7 +2,7 @@
 
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::{Change, Text, print_json, print_line, quoted, say, shown};
+use ctl_core::output::{Change, Text, inline_value, print_json, print_line, say, shown};
 use key_tools::excerpt::Excerpt;
 use key_tools::json_line::JsonLine;
 use key_tools::restore::{Counts, Kind, Step};
@@ -26,10 +26,15 @@ impl Preview {
                 print_line(format_args!("{name} has the value of revision {revision}"))
             }
             (Selection::Key(_), Some(step)) => {
-                let now =
-                    step.current.as_ref().map_or("no value".to_owned(), |kv| quoted(&kv.value));
+                let now = step
+                    .current
+                    .as_ref()
+                    .map_or("no value".to_owned(), |kv| inline_value(&kv.value));
                 self.say_lease(step);
-                print_line(format_args!("{name} has {now}, and would get {}", quoted(&step.value)))
+                print_line(format_args!(
+                    "{name} has {now}, and would get {}",
+                    inline_value(&step.value)
+                ))
             }
         }
     }
@@ -39,7 +44,7 @@ impl Preview {
         let is_unconfirmed = !context.asks() && !context.options.yes;
         match context.wants_json() {
             true if is_unconfirmed => self.print(context)?,
-            true => say(String::from_utf8_lossy(self.text(LISTED_KEYS_MAX).as_bytes()).trim_end()),
+            true => self.text(LISTED_KEYS_MAX).say(),
             false => self.text(LISTED_KEYS_MAX).print()?,
         }
         let source = match self.origin {
@@ -110,7 +115,7 @@ impl Preview {
     fn text(&self, listed_max: usize) -> Text {
         let (mut text, mut excerpt) = (Text::default(), Excerpt::new(listed_max));
         self.steps.iter().for_each(|step| excerpt.add(step, step));
-        excerpt.lines().into_iter().for_each(|step| text.line(line(step)));
+        excerpt.lines().into_iter().for_each(|step| add_step(&mut text, step));
         let omitted = excerpt.omitted();
         if omitted > 0 {
             text.line(format_args!("... and {omitted} more, which --dry-run lists"));
@@ -160,19 +165,19 @@ impl Preview {
     }
 }
 
-fn line(step: &Step) -> String {
+fn add_step(text: &mut Text, step: &Step) {
     let name = shown(&step.key);
     let (change, has_lease) = match step.kind {
         Kind::Create => (Change::New, step.lease != 0),
         Kind::Change => (Change::Changed, step.lease != 0),
         Kind::Delete => (Change::Deleted, step.current.as_ref().is_some_and(|kv| kv.lease != 0)),
-        Kind::Skip => return format!("  {name} (its lease has ended)"),
-        Kind::Keep => return format!("  {name} (was changed again)"),
+        Kind::Skip => return text.line(format_args!("  {name} (its lease has ended)")),
+        Kind::Keep => return text.line(format_args!("  {name} (was changed again)")),
     };
     match (step.loses_lease, has_lease) {
-        (true, _) => format!("{change} {name} (loses its lease)"),
-        (false, true) => format!("{change} {name} (with a lease)"),
-        (false, false) => format!("{change} {name}"),
+        (true, _) => text.change(change, format_args!("{name} (loses its lease)")),
+        (false, true) => text.change(change, format_args!("{name} (with a lease)")),
+        (false, false) => text.change(change, name),
     }
 }
 

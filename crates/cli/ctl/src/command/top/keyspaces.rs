@@ -6,12 +6,17 @@ use key_tools::metrics::{Metrics, label};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use super::Sample;
+use super::{Narrowing, Sample};
 
 pub(super) const REQUESTS: &str = "metastore_keyspace_requests_total";
 
 const COLUMNS: [&str; 7] =
     ["keyspace", "requests/s", "size", "quota", "keys", "leases", "watchers"];
+
+pub(super) const NARROWING: Narrowing = Narrowing {
+    short_names: &["keyspace", "req/s", "size", "quota", "keys", "leases", "watchers"],
+    optional: &["leases", "watchers", "keys", "quota", "size"],
+};
 
 /// The keyspaces that are printed.
 const KEYSPACES_MAX: usize = 10;
