@@ -106,8 +106,8 @@ impl Round {
     }
 
     /// Whether the member at this URL shows no data, and has not applied the entry that adds this
-    /// process. That is so for a moment in each new cluster. The process must wait for it like for a
-    /// member with data, but nothing suggests a recovery.
+    /// process. That is so for a moment in each new cluster. The process must wait for it like for
+    /// a member with data, but nothing suggests a recovery.
     pub(super) fn is_starting(&self, url: &str, cluster: ClusterId) -> bool {
         let Some(Response::Member(other)) = self.responses.get(url) else { return false };
         let report = &other.report;

@@ -1,6 +1,6 @@
 //! Objects as Kubernetes stores them: `k8s\0`, then a protobuf envelope with the kind and the object.
 //!
-//! Fields have the names that `kubectl` shows. Those that the table of fields lacks are shown by their numbers.
+//! Fields have the names that `kubectl` shows. A field that the table lacks is shown by its number.
 
 pub mod examples;
 mod schema;
