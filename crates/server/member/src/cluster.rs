@@ -11,7 +11,6 @@
 //! | [`region`] | publishes the region, and measures the age of a standby's data |
 //! | [`catch_up`] | compares this member with the leader, and logs how far it is behind |
 //! | [`progress`] | the requests that need no quorum |
-//! | `upkeep` | its release, certificates and backups, as a part of its progress |
 //! | [`recovery`] | forms a new quorum of the members that respond |
 //! | [`clients_request`] | asks another member for its clients |
 //! | `history_request` | confirms that old files have nothing that the cluster lacks |
@@ -37,4 +36,3 @@ pub mod region;
 pub(crate) mod rejoin_request;
 pub mod transfer_request;
 pub mod upgrade;
-mod upkeep;

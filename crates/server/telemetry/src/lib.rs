@@ -42,6 +42,7 @@ pub mod supervised;
 mod targets;
 pub mod trace_context;
 pub mod traces;
+pub mod upkeep;
 
 use std::backtrace::Backtrace;
 use std::io::{self, Write};

@@ -7,9 +7,10 @@ use std::time::UNIX_EPOCH;
 use config::{Config, METASTORE_VERSION};
 use metastore_proto::metastore::v1::MemberUpkeep;
 use prometheus::core::Collector as _;
-use telemetry::metrics::METRICS;
 
-pub(super) fn own(config: &Config) -> MemberUpkeep {
+use crate::metrics::METRICS;
+
+pub fn own(config: &Config) -> MemberUpkeep {
     let expiry = |flag: &str| {
         u64::try_from(METRICS.certificate_expiry.with_label_values(&[flag]).get()).unwrap_or(0)
     };
