@@ -522,6 +522,11 @@ impl MemberInfo {
         self.peers.connected_since(member).map(|since| since.elapsed())
     }
 
+    /// The members at whose peer URLs another cluster responds.
+    pub fn peers_in_other_clusters(&self) -> Vec<MemberId> {
+        self.peers.in_other_clusters()
+    }
+
     /// Why a command that was proposed at `begun` has timed out.
     pub fn timeout_cause(&self, begun: Instant) -> RequestError {
         let is_connected = |member: MemberId| {

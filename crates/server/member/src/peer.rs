@@ -307,6 +307,12 @@ impl Peers {
         self.0.links.lock().get(&member)?.connected_since()
     }
 
+    /// The members at whose peer URLs another cluster responds.
+    pub fn in_other_clusters(&self) -> Vec<MemberId> {
+        let links = self.0.links.lock();
+        links.iter().filter(|(_, link)| link.is_other_cluster()).map(|(id, _)| *id).collect()
+    }
+
     /// The round trips to the members that are connected.
     pub fn round_trips(&self) -> BTreeMap<MemberId, Duration> {
         let links = self.0.links.lock();

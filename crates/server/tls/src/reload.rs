@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! once a second ─▶ the files differ ─▶ a second later they are still the same ─▶ read ─┬▶ new connections use them
-//!                                                                                      └▶ broken: logged once
+//!                                                                                      └▶ broken: logged once, and shown in a metric
 //! ```
 //!
 //! A certificate and its key are two files: between two writes they do not fit together, which the second look avoids.
@@ -120,17 +120,29 @@ impl Side {
     /// Reads the files that have changed. Returns whether any of them are used now.
     fn look(&mut self) -> bool {
         let (with, mut used) = (self.with, Vec::new());
-        for WatchedPart { part, changed, expiry, .. } in &mut self.files.parts {
-            if !changed.look() {
+        let changes: Vec<bool> = self.files.parts.iter_mut().map(|it| it.changed.look()).collect();
+        if !changes.contains(&true) {
+            return false;
+        }
+
+        for (watched, has_changed) in self.files.parts.iter_mut().zip(changes) {
+            let WatchedPart { part, changed, expiry, has_failed, .. } = watched;
+            // The first use of a client reads all parts, so a part can fail because of another.
+            if !has_changed && !*has_failed {
                 continue;
             }
+
             let server = self.server.as_ref().map_or(Ok(()), |server| server.read_again(part));
             let client = self.client.as_ref().map_or(Ok(()), |client| client.read_again(part));
-            match server.and(client) {
+            let result = server.and(client);
+            *has_failed = result.is_err();
+
+            match result {
                 Ok(()) => {
                     *expiry = Expiry::of(part);
                     used.push(changed.names());
                 }
+                Err(_) if !has_changed => {}
                 Err(error) => tracing::error!(
                     with,
                     files = changed.names(),
@@ -139,10 +151,12 @@ impl Side {
                 ),
             }
         }
+
+        self.files.set_metrics();
         if used.is_empty() {
             return false;
         }
-        self.files.set_metrics();
+
         tracing::info!(with, files = used.join(","), "new connections use the changed TLS files");
         true
     }
@@ -162,6 +176,8 @@ struct WatchedPart {
     changed: ChangedFiles,
     /// That of the certificates in use. After a rejected change, the file has others.
     expiry: Option<Expiry>,
+    /// Whether its last change was rejected.
+    has_failed: bool,
 }
 
 impl Files {
@@ -170,6 +186,7 @@ impl Files {
             flag: part.flag(config),
             changed: ChangedFiles::new(part.paths()),
             expiry: Expiry::of(&part),
+            has_failed: false,
             part,
         };
         let generated = match &config.certificate {
@@ -187,6 +204,14 @@ impl Files {
         for (flag, end) in ends.chain(generated.map(|end| ("auto-tls", end))) {
             let flag = format!("{}{flag}", self.flag_prefix);
             METRICS.certificate_expiry.with_label_values(&[flag]).set(end.unix_timestamp());
+        }
+
+        for watched in &self.parts {
+            let flag = match (self.flag_prefix, &watched.part) {
+                ("", Part::Revoked(_)) => format!("client-{}", watched.flag),
+                (prefix, _) => format!("{prefix}{}", watched.flag),
+            };
+            METRICS.tls_reload_failed.with_label_values(&[flag]).set(watched.has_failed.into());
         }
     }
 }

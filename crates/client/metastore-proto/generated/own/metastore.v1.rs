@@ -1112,6 +1112,12 @@ pub struct MemberUpkeep {
     /// The backup of a keyspace is overdue.
     #[prost(bool, tag = "8")]
     pub is_backup_overdue: bool,
+    /// The flags whose changed TLS files it could not load. It still uses the former ones.
+    #[prost(string, repeated, tag = "9")]
+    pub failed_tls_flags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its `--initial-cluster` names only itself, although the cluster has other voters.
+    #[prost(bool, tag = "10")]
+    pub would_bootstrap_alone: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CatchUp {

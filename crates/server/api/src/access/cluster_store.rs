@@ -101,6 +101,10 @@ impl ClusterStore {
         self.member.connected_for(member).is_some()
     }
 
+    pub(crate) fn peers_in_other_clusters(&self) -> Vec<MemberId> {
+        self.member.peers_in_other_clusters()
+    }
+
     /// Asks the leader, which may be this member, to hand over to `target`.
     pub(crate) async fn transfer_leadership(
         &self,

@@ -39,6 +39,25 @@ impl Config {
             && self.rejoin.is_empty()
             && !self.force_new_cluster
     }
+
+    /// Whether a startup without data would bootstrap a cluster of one member.
+    ///
+    /// It resolves no names, and so misses a member that lists itself under another host name than
+    /// the one that it advertises.
+    pub fn bootstraps_alone(&self) -> bool {
+        let listed = &self.initial_cluster;
+        let may_bootstrap = listed.state != InitialState::Existing
+            && listed.discovery.is_none()
+            && self.rejoin.is_empty();
+        let is_advertised = |own: &Vec<Url>| {
+            listed.advertised.is_empty()
+                || BTreeSet::from_iter(own) == BTreeSet::from_iter(&listed.advertised)
+        };
+
+        may_bootstrap
+            && listed.initial_members.len() == 1
+            && listed.own_urls().is_ok_and(is_advertised)
+    }
 }
 
 /// The settings that only the first start uses.
@@ -222,6 +241,7 @@ fn first_eight(digest: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::{BootstrapError, InitialCluster, InitialState, Url, cluster_id, member_id};
+    use crate::Config;
 
     fn cluster(name: &str, initial_members: &str, advertised: &str, token: &str) -> InitialCluster {
         InitialCluster {
@@ -344,5 +364,27 @@ mod tests {
             .expect("one host");
         let long = cluster("a", "a=http://[0:0::1]:1", "http://[::1]:1", "t").bootstrap();
         assert_eq!(long.expect("one address").members[0].peer_urls, ["http://[0:0::1]:1"]);
+    }
+
+    #[test]
+    fn a_member_bootstraps_alone_only_if_it_lists_just_itself_and_may_bootstrap() {
+        let own = "--initial-cluster=a=http://10.0.0.1:2380";
+        for (flags, expected) in [
+            (&[][..], true),
+            (&[own], true),
+            (&[own, "--initial-cluster-state=auto"], true),
+            (&[own, "--initial-cluster-state=existing"], false),
+            (&[own, "--rejoin=http://10.0.0.2:2380"], false),
+            (&["--initial-cluster=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380"], false),
+            (&["--discovery-srv=example.test"], false),
+            // A startup without data fails with these lists.
+            (&["--initial-cluster=b=http://10.0.0.1:2380"], false),
+            (&["--initial-cluster=a=http://10.0.0.9:2380"], false),
+        ] {
+            let identity = ["--name=a", "--initial-advertise-peer-urls=http://10.0.0.1:2380"];
+            let loaded = Config::from_flags(&[&identity, flags].concat()).expect("valid flags");
+
+            assert_eq!(loaded.config.bootstraps_alone(), expected, "{flags:?}");
+        }
     }
 }

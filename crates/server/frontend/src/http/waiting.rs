@@ -30,6 +30,8 @@ pub struct Activity {
     /// Set if its member has run before, and waits for its admission.
     pub repair: Option<RepairStatus>,
     pub member: Option<MemberId>,
+    /// Whether it waits until somebody corrects the settings of a member.
+    pub needs_other_settings: bool,
 }
 
 /// The only check of `/readyz`.
@@ -113,13 +115,14 @@ async fn show_variables(State(check): State<Check>) -> Response {
 
 /// For `metastorectl explain`.
 async fn findings(State(check): State<Check>) -> Response {
-    let (name, Activity { text, repair, .. }) = (&check.config.name, (check.activity)());
+    let name = &check.config.name;
+    let Activity { text, repair, needs_other_settings, .. } = (check.activity)();
     let finding = match repair {
         Some(status) => RepairFinding::of_wait(
             format!("{name} {status}"),
             status.wait.is_some_and(Wait::needs_person),
         ),
-        None => RepairFinding::of_wait(format!("{name}: {text}"), false),
+        None => RepairFinding::of_wait(format!("{name}: {text}"), needs_other_settings),
     };
     ([(CONTENT_TYPE, JSON)], format!("{}\n", serde_json::json!([finding]))).into_response()
 }

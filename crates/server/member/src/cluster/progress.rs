@@ -227,7 +227,11 @@ async fn own_progress(handle: &MemberHandle) -> Result<Progress> {
         election_ms: narrow(handle.config().raft.election.as_millis()),
         is_auth_enabled: published.tables.auth.is_enabled,
         catch_up: handle.peers.catch_up().read(),
-        upkeep: Some(telemetry::upkeep::own(&handle.config())),
+        upkeep: Some(telemetry::upkeep::own(
+            &handle.config(),
+            &published.tables,
+            handle.member_id(),
+        )),
         is_corrupt: handle.is_fenced() || handle.has_corrupt_alarm(),
     })
 }

@@ -76,6 +76,8 @@ struct Lane {
     connected_since: Option<Instant>,
     /// A response has come on this connection. The kernel also accepts connections for a frozen process.
     has_responded: bool,
+    /// Another cluster has rejected the last connection, and the member has not responded since.
+    is_other_cluster: bool,
     round_trips: RoundTrips,
 }
 
@@ -85,6 +87,7 @@ impl Lane {
             queue,
             connected_since: None,
             has_responded: false,
+            is_other_cluster: false,
             round_trips: RoundTrips::default(),
         }
     }
@@ -162,6 +165,10 @@ impl Link {
         lane.connected_since.filter(|_| lane.has_responded)
     }
 
+    pub(super) fn is_other_cluster(&self) -> bool {
+        self.control.lock().is_other_cluster
+    }
+
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.control.lock().round_trips.confirmed()
     }
@@ -221,7 +228,9 @@ impl LaneTask {
             }
             let queue;
             (queue, body) = new_queue(&self.peers, to, &self.is_compressed);
-            let old = std::mem::replace(&mut *self.state.lock(), Lane::new(queue));
+            let is_other_cluster = matches!(ended, Err(LaneError::OtherCluster));
+            let next = Lane { is_other_cluster, ..Lane::new(queue) };
+            let old = std::mem::replace(&mut *self.state.lock(), next);
             was_connected = old.connected_since.is_some();
             drop(old);
             if let Err(LaneError::Expelled { is_recorded }) = ended {
@@ -359,6 +368,7 @@ impl LaneTask {
                     if is_first {
                         urls.lock().reached = Some(url.clone());
                     }
+                    state.lock().is_other_cluster = false;
                     peers.take_report(to, &report);
                 }
                 let is_known = state.lock().round_trips.confirmed().is_some();

@@ -255,6 +255,11 @@ impl Shown {
         (with_subject(&state.waiting.reason, &state.activity), state.waiting.reason.repair_status())
     }
 
+    /// Whether it waits until somebody corrects the settings of a member.
+    pub fn needs_other_settings(&self) -> bool {
+        self.state.borrow().waiting.reason.remedy() == start_plan::Remedy::CorrectSettings
+    }
+
     /// The member that it is, if it knows that.
     pub fn member(&self) -> Option<MemberId> {
         self.state.borrow().waiting.member.map(|(_, member)| member)

@@ -102,7 +102,13 @@ async fn wait(
         let shown = shown.clone();
         move || {
             let (text, repair) = shown.read();
-            Activity { text, lets_others_follow: false, repair, member: shown.member() }
+            Activity {
+                text,
+                lets_others_follow: false,
+                repair,
+                member: shown.member(),
+                needs_other_settings: shown.needs_other_settings(),
+            }
         }
     });
     control.heed_stop()?;

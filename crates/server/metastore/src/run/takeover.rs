@@ -32,6 +32,7 @@ pub(super) async fn run(config: &Config, takeover: Takeover, control: &Control) 
             lets_others_follow: shown.lets_others_follow,
             repair: None,
             member: None,
+            needs_other_settings: false,
         }
     });
     let notifying = notify_once_passed(announce.subscribe());

@@ -17,6 +17,7 @@ use state::view::Published;
 use state::{ClusterTime, FormatLevel, MemberId};
 use telemetry::metrics::METRICS;
 use telemetry::prefixes::PrefixCount;
+use telemetry::upkeep::would_bootstrap_alone;
 
 use crate::{Caller, ClusterApi, KeyspaceApi};
 
@@ -65,6 +66,7 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
 /// What the gauges show. The default is a member without data.
 #[derive(Default)]
 struct Readings {
+    cluster_id: Option<u64>,
     member: MemberId,
     node: NodeStatus,
     published: Arc<Published>,
@@ -74,6 +76,7 @@ struct Readings {
     is_fenced: bool,
     data_age: Option<Duration>,
     connected: BTreeSet<MemberId>,
+    in_other_clusters: Vec<MemberId>,
     now: ClusterTime,
     revision: i64,
     /// 0 before the first compaction.
@@ -145,6 +148,7 @@ impl ClusterApi {
         let (store, published) = (&self.store, self.store.published());
         let members = published.tables.members.iter().map(Member::member_id);
         let readings = Readings {
+            cluster_id: Some(store.header().cluster_id),
             member: store.member_id(),
             node: store.status(),
             repair: store.own_repair().borrow().clone(),
@@ -153,6 +157,7 @@ impl ClusterApi {
             is_fenced: store.is_fenced() || store.awaits_admission(),
             data_age: store.data_age(),
             connected: members.filter(|peer| store.is_connected(*peer)).collect(),
+            in_other_clusters: store.peers_in_other_clusters(),
             now: store.cluster_time(),
             revision: store.header().revision,
             compacted: self.default.store.compacted().map_or(0, |compacted| compacted.0),
@@ -176,6 +181,7 @@ impl Readings {
     fn gauges(&self, config: &Config) -> Vec<Gauge> {
         let mut gauges = self.cluster_gauges(config);
         gauges.extend(self.peer_gauges());
+        gauges.extend(self.bootstrap_gauges(config));
         gauges.extend(self.data_gauges(config));
         gauges.extend(self.repair_gauges(config));
         gauges.push(Readings::feature_gates(config));
@@ -278,6 +284,27 @@ impl Readings {
                 help: "Whether they are connected.",
                 values: active,
             },
+        ]
+    }
+
+    /// The results of `--initial-cluster` and its token.
+    fn bootstrap_gauges(&self, config: &Config) -> [Gauge; 3] {
+        [
+            Gauge::info(
+                "metastore_cluster_id",
+                "The id of this member's cluster.",
+                self.cluster_id.map(|cluster| vec![id("cluster_id", cluster)]),
+            ),
+            Gauge::info(
+                "metastore_peer_cluster_id_mismatch",
+                "The members at whose peer URLs another cluster responds.",
+                self.in_other_clusters.iter().map(|peer| vec![id("Remote", peer.0)]),
+            ),
+            Gauge::new(
+                "metastore_would_bootstrap_alone",
+                "Whether --initial-cluster names only this member, although there are other voters.",
+                would_bootstrap_alone(config, &self.published.tables, self.member),
+            ),
         ]
     }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use futures_util::future::BoxFuture;
 use member::status::member_name;
+use replication::identity::has_served;
 use serde::Serialize;
 use state::repair::{BUDGET_MS, Cause};
 use state::view::Tables;
@@ -95,6 +96,15 @@ impl ClusterApi {
 /// What the log of the cluster says.
 fn recorded(tables: &Tables, now: ClusterTime) -> Vec<RepairFinding> {
     if tables.format_level < FormatLevel::REPAIR {
+        // A new cluster raises its level by itself, and no cluster can before all members respond.
+        if !tables.members.iter().all(has_served) {
+            let what = "Nothing is repaired automatically before all members have joined";
+            return vec![RepairFinding::note(
+                what.to_owned(),
+                "`member list` shows who is missing",
+            )];
+        }
+
         let what = "Nothing is repaired automatically until `metastorectl upgrade finalize`";
         return vec![RepairFinding::note(what.to_owned(), "Run it once all members are upgraded")];
     }
