@@ -259,3 +259,11 @@ groups:
         annotations:
           summary: "a certificate of --{{ $labels.flag }} on {{ $labels.instance }} expires soon, or has expired"
           runbook_url: docs/security.md#replace-certificates
+
+      - alert: MetaStoreTlsReloadFailed
+        expr: metastore_tls_reload_failed{job="metastore"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the changed files of --{{ $labels.flag }}, and would fail to start again"
+          runbook_url: docs/security.md#replace-certificates

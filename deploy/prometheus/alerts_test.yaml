@@ -498,3 +498,19 @@ tests:
             exp_annotations:
               summary: "a certificate of --cert-file on m1 expires soon, or has expired"
               runbook_url: docs/security.md#replace-certificates
+
+  - name: the new key of m1 does not load, and that of m2 arrives a little after its certificate
+    interval: 1m
+    input_series:
+      - { series: 'metastore_tls_reload_failed{job="metastore", instance="m1", flag="cert-file"}', values: "0 1x6 0" }
+      - { series: 'metastore_tls_reload_failed{job="metastore", instance="m2", flag="cert-file"}', values: "0 1 0x6" }
+    alert_rule_test:
+      - { alertname: MetaStoreTlsReloadFailed, eval_time: 5m, exp_alerts: [] }
+      - alertname: MetaStoreTlsReloadFailed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: metastore, instance: m1, flag: cert-file }
+            exp_annotations:
+              summary: "m1 cannot load the changed files of --cert-file, and would fail to start again"
+              runbook_url: docs/security.md#replace-certificates
+      - { alertname: MetaStoreTlsReloadFailed, eval_time: 8m, exp_alerts: [] }

@@ -73,6 +73,11 @@ pub(crate) const FAULTS: &[Fault] = &[
         flags: &[NO_SYNCS, "--cert-file=FOLDER/server.pem", "--key-file=FOLDER/server.key"],
         inject: expire_certificate,
     },
+    Fault {
+        job: "renewal",
+        flags: &[NO_SYNCS, "--cert-file=FOLDER/server.pem", "--key-file=FOLDER/server.key"],
+        inject: break_key,
+    },
     #[cfg(feature = "rocksdb")]
     Fault {
         job: "engine",
@@ -194,6 +199,11 @@ fn end_leadership(member: &FaultyMember, alerts: &Alerts<'_>) {
 fn expire_certificate(member: &FaultyMember, alerts: &Alerts<'_>) {
     Authority::new(&member.folder, "ca").sign_expired("server");
     alerts.expect(&["MetaStoreCertificateExpires"]);
+}
+
+fn break_key(member: &FaultyMember, alerts: &Alerts<'_>) {
+    fs::write(member.folder.join("server.key"), "not a key").expect("write a file");
+    alerts.expect(&["MetaStoreTlsReloadFailed"]);
 }
 
 /// The task of the backups reads the clock each second.
