@@ -4,15 +4,20 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, shown};
+use metastore_proto::metastore::v1::RegionMember;
 use serde_json::json;
 
 use super::session::Session;
 use super::survey;
 use crate::{complete, member_argument, regions};
 
+const CORRECT_FILES: &str =
+    "It would fail to start again. Correct the files first; its log has the error.";
+
 /// Exits with 0 only if the cluster keeps its quorum while these members are stopped.
 ///
-/// A voter that is down, fenced, behind or out of disk space does not count. The command changes nothing.
+/// A voter that is down, fenced, behind or out of disk space does not count. The command also fails if one of these members
+/// cannot load its changed TLS files, and so would not start again. It changes nothing.
 #[derive(Debug, Args)]
 pub(crate) struct OkToStop {
     /// The names or ids of the members that would be stopped together.
@@ -35,19 +40,41 @@ impl OkToStop {
         let remainder = plans::stops::without(&cluster, &stopped);
         let verdict = format!("{}: {remainder}", self.members.join(" and "));
         let verdict = shown(verdict.as_bytes());
+        let failed_reloads = failed_reloads(&session, &stopped).await?;
+        let is_safe = remainder.has_quorum() && failed_reloads.is_empty();
+
         if output.format == Format::Json {
             print_line(json!({
-                "ok": remainder.has_quorum(),
+                "ok": is_safe,
                 "voters": remainder.voters_count,
                 "healthy": remainder.healthy_count,
                 "quorum": remainder.quorum(),
             }))?;
-        } else if remainder.has_quorum() {
+        } else if is_safe {
             print_line(format!("It is safe to stop {verdict}."))?;
         }
+
         match remainder.has_quorum() {
-            true => Ok(()),
+            true if is_safe => Ok(()),
+            true => {
+                let members = failed_reloads.join(", or ");
+                let message = format!("it is not safe to stop {}", shown(members.as_bytes()));
+                Err(Failure::error(message).advise(CORRECT_FILES))
+            }
             false => Err(Failure::error(format!("it is not safe to stop {verdict}"))),
         }
     }
+}
+
+/// Describes each of these members that cannot load its changed TLS files.
+async fn failed_reloads(session: &Session, ids: &[u64]) -> Result<Vec<String>, Failure> {
+    let status = survey::or_default(session.member().region_status(None).await)?;
+    let describe = |member: &RegionMember| {
+        let flags = &member.progress.as_ref()?.upkeep.as_ref()?.failed_tls_flags;
+        let list = flags.join(", --");
+        (!flags.is_empty())
+            .then(|| format!("{}, which cannot load its changed TLS files (--{list})", member.name))
+    };
+
+    Ok(status.members.iter().filter(|it| ids.contains(&it.id)).filter_map(describe).collect())
 }
