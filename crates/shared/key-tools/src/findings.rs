@@ -8,6 +8,7 @@
 //! only copy of a write, so silence never leads to the advice to remove anything.
 
 mod calls;
+mod clusters;
 mod members;
 mod space;
 mod survey;
@@ -46,6 +47,8 @@ pub struct Finding {
 /// Findings appear in this order. A cause stands above all of its symptoms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
+    /// An endpoint or a member has another cluster ID.
+    OtherCluster,
     Swap,
     ExpiredPeerCertificate,
     NoQuorum,
@@ -60,12 +63,16 @@ pub enum Kind {
     Unreachable,
     TenantAlarm,
     Damage,
+    /// Changed TLS files cannot be loaded.
+    TlsReload,
     SlowDisk,
     Memory,
     OpenFiles,
     Quota,
     Backups,
     Certificate,
+    /// A member would form a second cluster after losing its data.
+    InitialCluster,
     Limit,
     Elections,
     Lag,
@@ -82,9 +89,14 @@ pub enum Kind {
 }
 
 pub fn diagnose(survey: &Survey) -> Diagnosis {
+    // The other rules compare reports, which makes sense only within one cluster.
+    let whole = survey;
+    let survey = &whole.of_main_cluster();
     let members = members::Members::of(survey);
     let mut found = Found::default();
 
+    clusters::find_members(survey, &members, &mut found);
+    clusters::find_endpoints(whole, &mut found);
     members.find(&mut found);
     space::find(survey, &members, &mut found);
     upkeep::find(survey, &members, &mut found);
@@ -115,6 +127,7 @@ impl Kind {
         use Kind::*;
 
         let symptoms: &[Kind] = match self {
+            OtherCluster => &[OtherCluster, Timeouts],
             Swap => &[NoQuorum, Elections, Lag, SlowCalls, Timeouts],
             NoQuorum => &[Missing, Elections, Lag, SlowCalls, Timeouts],
             Corrupt | Migration => &[CorruptCalls],
@@ -124,7 +137,9 @@ impl Kind {
             TenantAlarm => &[Rejections, CorruptCalls],
             SlowDisk => &[Elections, Lag, SlowCalls, Timeouts],
             Memory | Limit => &[Rejections],
-            Backups | Certificate | ExpiredPeerCertificate | Timeouts | NoLogin => &[self],
+            Backups | Certificate | ExpiredPeerCertificate | TlsReload | Timeouts | NoLogin => {
+                &[self]
+            }
             Elections => &[Elections, SlowCalls, Timeouts],
             Lag | SlowCalls => &[SlowCalls, Timeouts],
             _ => &[],
@@ -149,5 +164,17 @@ impl Found {
         if self.0.iter().all(|known| known.what != what) {
             self.0.push(Finding { kind, what, advice: advice.into(), symptoms: Vec::new() });
         }
+    }
+
+    fn has(&self, kind: Kind) -> bool {
+        self.0.iter().any(|it| it.kind == kind)
+    }
+}
+
+/// `a`, `a and b`, or `a, b and c`.
+fn enumerate(names: &[&str]) -> String {
+    match names {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
     }
 }

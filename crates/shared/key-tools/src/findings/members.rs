@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{MemberProgress, RegionMember};
 
-use super::{Found, Kind, Report, Survey};
+use super::{Found, Kind, Report, Survey, enumerate};
 
 /// A member lags if it is behind by both. Under load, the entries alone differ all the time.
 const LAG_ENTRIES: u64 = 1000;
@@ -42,6 +42,8 @@ pub(super) struct Member<'a> {
     pub(super) progress: Option<&'a MemberProgress>,
     /// Whether neither we nor any member reach it.
     is_silent: bool,
+    /// Whether another cluster responds at its peer URL.
+    pub(super) is_in_other_cluster: bool,
 }
 
 impl<'a> Members<'a> {
@@ -70,7 +72,7 @@ impl<'a> Members<'a> {
         self.survey.reports().for_each(|report| self.find_waits(report, found));
         self.survey.endpoints.iter().for_each(|report| self.find_failure(report, found));
 
-        for member in &self.all {
+        for member in self.all.iter().filter(|it| !it.is_in_other_cluster) {
             if member.is_silent {
                 self.find_absence(member, found);
             } else if member.is_waiting() {
@@ -111,7 +113,8 @@ impl<'a> Members<'a> {
     }
 
     fn lacks_voters(&self) -> bool {
-        let serving = self.voters().filter(|it| !it.is_silent && !it.is_waiting());
+        let running = self.voters().filter(|it| !it.is_silent && !it.is_in_other_cluster);
+        let serving = running.filter(|it| !it.is_waiting());
         serving.count() <= self.voters().count() / 2
     }
 
@@ -123,8 +126,10 @@ impl<'a> Members<'a> {
         let (why, advice) = match names(|it| it.is_silent).as_slice() {
             _ if self.all.is_empty() => ("there is no leader".to_owned(), START_MISSING),
             [one] => (format!("{one} does not answer"), START_MISSING),
-            [first @ .., last] => {
-                (format!("{} and {last} do not answer", first.join(", ")), START_MISSING)
+            several @ [_, ..] => (format!("{} do not answer", enumerate(several)), START_MISSING),
+            [] if self.lacks_voters() && !names(|it| it.is_in_other_cluster).is_empty() => {
+                let what = "No quorum: too few members have the same cluster ID";
+                return found.add(Kind::OtherCluster, what, "docs/operations/explain.md");
             }
             [] if self.lacks_voters() => {
                 let advice = "Keep all data directories: docs/repair.md#what-waits-for-you";
@@ -180,6 +185,8 @@ impl<'a> Members<'a> {
         let was_only_added = member.listed.is_some_and(|it| it.name.is_empty());
         let why = match member.report.and_then(|it| it.failure.as_ref()) {
             Some(failure) => &format!(": {}", failure.error),
+            // A member of an older release does not say who has rejected its connection.
+            None if found.has(Kind::OtherCluster) => "",
             None if was_only_added => ": it was added, and has never started",
             None if member.is_expected() => ": it has never started, or is not swapped yet",
             None => "",
@@ -237,7 +244,15 @@ impl<'a> Member<'a> {
             true => progress.is_some() || listed.is_some_and(|it| it.is_alive == Some(true)),
             false => survey.endpoints.iter().any(is_connected),
         };
-        let is_silent = !is_reached && !report.is_some_and(Report::has_answered);
+
+        // A wrong address on one machine must not be blamed on a member that serves this cluster.
+        let is_in_cluster = progress.is_some()
+            || listed.is_some_and(|it| it.is_alive == Some(true))
+            || report.and_then(Report::cluster_id).is_some();
+        let is_in_other_cluster =
+            !is_in_cluster && survey.reports().any(|it| it.finds_other_cluster_at(id));
+        let is_silent =
+            !is_reached && !is_in_other_cluster && !report.is_some_and(Report::has_answered);
 
         let name = listed.map(|it| it.name.clone()).filter(|name| !name.is_empty());
         let name = name.unwrap_or_else(|| format!("{id:x}"));
@@ -247,7 +262,7 @@ impl<'a> Member<'a> {
             (None, _) => name,
         };
 
-        Member { id, name, listed, report, progress, is_silent }
+        Member { id, name, listed, report, progress, is_silent, is_in_other_cluster }
     }
 
     /// Whether it responds to the leader; `None` if no leader has said so.

@@ -21,7 +21,7 @@ pub struct Survey {
 }
 
 /// What one member says. Each field is empty if the member does not tell it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Its endpoint or its name, with which the findings begin.
     pub name: String,
@@ -42,7 +42,7 @@ pub struct Report {
     pub is_tenant: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FailedCall {
     pub error: String,
     /// Set if the error itself shows the remedy, as that of a wrong password does.
@@ -52,7 +52,7 @@ pub struct FailedCall {
 }
 
 /// An item of `/debug/repairs`.
-#[derive(Debug, serde::Deserialize)]
+#[derive(Clone, Debug, serde::Deserialize)]
 pub struct Repair {
     pub what: String,
     pub advice: String,
@@ -66,8 +66,35 @@ impl Survey {
 
     /// The newest list of members.
     pub fn cluster(&self) -> Option<&RegionStatusResponse> {
+        let main = self.main_cluster_id();
         let listing = self.endpoints.iter().filter(|it| !it.cluster.members.is_empty());
+        let listing = listing.filter(|it| it.may_belong_to(main));
+
         listing.max_by_key(|it| (it.read.is_some(), it.applied())).map(|it| &it.cluster)
+    }
+
+    /// The cluster that the findings describe: that of most endpoints, or else the largest one.
+    pub(super) fn main_cluster_id(&self) -> Option<u64> {
+        let ids: Vec<_> = self.endpoints.iter().map(Report::cluster_id).collect();
+        let rank = |(report, id): &(&Report, &Option<u64>)| {
+            let endpoint_count = ids.iter().filter(|other| other == id).count();
+            let known_count = report.ids("etcd_network_known_peers", "Remote").count();
+            (endpoint_count, known_count.max(report.cluster.members.len()), report.has_leader())
+        };
+
+        // Of equal clusters, the first one wins.
+        let known = self.endpoints.iter().zip(&ids).filter(|(_, id)| id.is_some());
+        *known.rev().max_by_key(rank)?.1
+    }
+
+    /// The same survey without the reports of other clusters.
+    pub(super) fn of_main_cluster(&self) -> Survey {
+        let main = self.main_cluster_id();
+        let keep = |reports: &[Report]| {
+            reports.iter().filter(|it| it.may_belong_to(main)).cloned().collect()
+        };
+
+        Survey { endpoints: keep(&self.endpoints), others: keep(&self.others), ..*self }
     }
 }
 
@@ -82,6 +109,24 @@ impl Report {
         let header = self.status.as_ref().and_then(|status| status.header.as_ref());
         let header = header.or(self.cluster.header.as_ref());
         header.map(|it| it.member_id).or_else(|| self.ids("etcd_server_id", "server_id").next())
+    }
+
+    /// The headers of a tenant have an id of its own, so a header counts only with the members.
+    pub(super) fn cluster_id(&self) -> Option<u64> {
+        let header = self.status.as_ref().and_then(|status| status.header.as_ref());
+        let header = header.filter(|_| !self.cluster.members.is_empty());
+
+        let of_metric = self.ids("metastore_cluster_id", "cluster_id").next();
+        of_metric.or(header.map(|it| it.cluster_id)).filter(|id| *id != 0)
+    }
+
+    pub(super) fn may_belong_to(&self, cluster_id: Option<u64>) -> bool {
+        self.cluster_id().zip(cluster_id).is_none_or(|(own, other)| own == other)
+    }
+
+    /// Whether another cluster responds to it at the peer URL of this member.
+    pub(super) fn finds_other_cluster_at(&self, id: u64) -> bool {
+        self.ids("metastore_peer_cluster_id_mismatch", "Remote").any(|it| it == id)
     }
 
     pub fn has_answered(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::{MemberProgress, RegionMember};
 
 use super::*;
@@ -160,4 +161,49 @@ fn a_certificate_is_reported_from_its_warning_time_on() {
     let found = [599_999.0, 600_000.0, 900_001.0].map(at).concat();
     let states = found.iter().filter_map(|it| it.split(" that ").nth(1));
     assert_eq!(states.collect::<Vec<_>>(), ["expires within 4 days", "has expired"]);
+}
+
+/// A healthy cluster of one that has none of the newer metrics, as etcd or an older release.
+fn older_single(name: &str, cluster_id: u64) -> Report {
+    let header = pb::ResponseHeader { cluster_id, member_id: cluster_id, ..Default::default() };
+    let status = pb::StatusResponse { header: Some(header), leader: 1, ..Default::default() };
+
+    let mut report = Report { name: name.to_owned(), status: Some(status), ..Report::default() };
+    report.read = Some(Duration::ZERO);
+    report.cluster.members.push(RegionMember { id: cluster_id, ..RegionMember::default() });
+    report
+}
+
+#[test]
+fn older_releases_are_told_apart_by_their_headers() {
+    let endpoints = vec![older_single("a", 0xa), older_single("b", 0xb), older_single("c", 0xb)];
+
+    assert_eq!(
+        causes(&Survey { endpoints, ..Survey::default() }),
+        ["The endpoints belong to different clusters: b and c to b; a to a"]
+    );
+}
+
+#[test]
+fn a_tenant_and_a_member_that_tells_no_cluster_id_are_no_other_cluster() {
+    let mut tenant = older_single("tenant", 0xb);
+    tenant.cluster.members.clear();
+    let metrics = Metrics::parse("etcd_server_has_leader 1");
+    let older = Report { name: "older".to_owned(), metrics, ..Report::default() };
+
+    let endpoints = vec![older_single("a", 0xa), tenant, older];
+    assert_eq!(causes(&Survey { endpoints, ..Survey::default() }), [""; 0]);
+}
+
+#[test]
+fn a_member_that_serves_its_cluster_is_not_blamed_for_a_wrong_address() {
+    for (running, is_blamed) in [(2, true), (3, false)] {
+        let mut survey = of_three(running, true);
+        let mismatch = [("Remote", "3".to_owned())];
+        survey.endpoints[0].metrics.insert("metastore_peer_cluster_id_mismatch", &mismatch, 1.0);
+
+        let found = causes(&survey);
+        assert_eq!(found.len(), usize::from(is_blamed), "{found:?}");
+        assert!(found.iter().all(|it| it.starts_with("m3 belongs to another cluster than m1")));
+    }
 }

@@ -1,4 +1,4 @@
-//! Backups, certificates and files.
+//! Backups, certificates, files, and settings that will fail later.
 
 use std::time::Duration;
 
@@ -144,9 +144,16 @@ fn find_in_metrics(name: &str, metrics: &Metrics, now_seconds: f64, found: &mut 
     for (labels, end) in ends.filter(|(_, end)| end - now_seconds <= notice) {
         add_certificate(name, label(labels, "flag").unwrap_or(labels), end - now_seconds, found);
     }
+
+    for (labels, _) in metrics.series("metastore_tls_reload_failed").filter(|(_, it)| *it > 0.0) {
+        add_failed_reload(name, label(labels, "flag").unwrap_or(labels), found);
+    }
+    if metrics.value("metastore_would_bootstrap_alone").is_some_and(|it| it > 0.0) {
+        add_lone_bootstrap(name, found);
+    }
 }
 
-/// A member tells the others of its backups, and of the certificate that expires first.
+/// A member tells the others the same, but only of the certificate that expires first.
 fn find_in_upkeep(name: &str, upkeep: &MemberUpkeep, now_seconds: f64, found: &mut Found) {
     if upkeep.is_backup_failing {
         found.add(Kind::Backups, format_args!("{name} has failing backups"), BAD_BACKUPS);
@@ -159,6 +166,34 @@ fn find_in_upkeep(name: &str, upkeep: &MemberUpkeep, now_seconds: f64, found: &m
     if let Some(left) = left_seconds.filter(|it| *it <= upkeep.certificate_warning_seconds as f64) {
         add_certificate(name, &upkeep.certificate_flag, left, found);
     }
+
+    upkeep.failed_tls_flags.iter().for_each(|flag| add_failed_reload(name, flag, found));
+    if upkeep.would_bootstrap_alone {
+        add_lone_bootstrap(name, found);
+    }
+}
+
+fn add_failed_reload(name: &str, flag: &str, found: &mut Found) {
+    let or_key = if flag.ends_with("cert-file") { " or its key" } else { "" };
+
+    found.add(
+        Kind::TlsReload,
+        format_args!("{name} cannot load its changed TLS files: --{flag}{or_key}"),
+        "It uses the former ones, and would fail to start again. Correct the files or their \
+         permissions; its log has the error: docs/security.md#replace-certificates",
+    );
+}
+
+fn add_lone_bootstrap(name: &str, found: &mut Found) {
+    found.add(
+        Kind::InitialCluster,
+        format_args!(
+            "{name} would form a cluster of its own after losing its data: its --initial-cluster \
+             names only itself"
+        ),
+        "List all members in its `initial-cluster`, and restart it: \
+         docs/operations/resize.md#add-a-member",
+    );
 }
 
 fn add_certificate(name: &str, flag: &str, left_seconds: f64, found: &mut Found) {

@@ -1,5 +1,6 @@
 //! What `explain` and the console say first, in each situation with and without users.
 
+mod setup_mistakes;
 mod situations;
 
 use std::time::Instant;
@@ -56,6 +57,8 @@ situations! {
     a_damaged_file: "m1 has found * damaged files";
     failing_backups: "m1 has failing backups";
     an_expired_certificate: "m1 uses a certificate of --cert-file that has expired";
+    a_failed_renewal: "m1 cannot load its changed TLS files: --cert-file or its key";
+    a_founder_that_lists_only_itself: "m1 would form a cluster of its own";
     a_reached_limit: "m1 has refused * requests or connections: leases";
 }
 

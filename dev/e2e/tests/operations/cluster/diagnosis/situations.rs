@@ -227,6 +227,31 @@ pub(super) fn an_expired_certificate(case: Case) {
     case.check(&cluster);
 }
 
+pub(super) fn a_failed_renewal(case: Case) {
+    let mut cluster = single(case, &[]);
+    Authority::new(cluster.folder(), "ca").sign("server");
+    cluster.member(1).stop();
+    cluster.member(1).add_flag("--cert-file=server.pem").add_flag("--key-file=server.key");
+    cluster.start_again(&[1]);
+    fs::write(cluster.folder().join("server.key"), "not a key").expect("write a file");
+
+    case.check(&cluster);
+}
+
+pub(super) fn a_founder_that_lists_only_itself(case: Case) {
+    let mut cluster = single(case, &[]);
+    cluster.add(2, true);
+
+    case.check(&cluster);
+    cluster.eventually(2, &case.as_root("explain"), ") would form a cluster of its own");
+
+    let list = format!("--initial-cluster=m1={},m2={}", cluster.peer_url(1), cluster.peer_url(2));
+    cluster.member(1).stop();
+    cluster.member(1).add_flag(list);
+    cluster.start_again(&[1]);
+    explain(&cluster, &case.as_root("explain --cluster"), "* has no problem");
+}
+
 pub(super) fn a_reached_limit(case: Case) {
     let cluster = single(case, &["--max-leases=1"]);
     cluster.ok(1, &case.as_root("lease grant 10m"));
