@@ -19,6 +19,7 @@ mod assets;
 mod formats;
 mod pages;
 mod problem;
+mod root_redirect;
 mod session;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use api::ClusterApi;
 use axum::Router;
 use axum::extract::Request;
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use http::Method;
@@ -62,7 +64,7 @@ impl Console {
 
     /// The paths under `/ui`, if the console is on.
     pub fn router(self: &Arc<Console>, transport: Transport) -> Router {
-        if guard::Access::of(&self.cluster.config()) == guard::Access::Off {
+        if self.is_off() {
             return Router::new();
         }
         let console = Arc::clone(self);
@@ -75,6 +77,15 @@ impl Console {
             .route("/ui", handler.clone())
             .route("/ui/", handler.clone())
             .route("/ui/{*page}", handler)
+    }
+
+    /// The same routes, except that a browser gets from `/` to the console, if that is on.
+    pub fn redirect_root(&self, routes: Router) -> Router {
+        if self.is_off() { routes } else { routes.layer(from_fn(root_redirect::redirect)) }
+    }
+
+    fn is_off(&self) -> bool {
+        guard::Access::of(&self.cluster.config()) == guard::Access::Off
     }
 }
 

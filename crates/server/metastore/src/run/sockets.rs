@@ -111,6 +111,7 @@ impl Sockets {
         let full = http::router(Arc::clone(cluster), origins, Some(services.clone()));
         let names = HostNames(cluster.config().host_names.clone().into());
         let console = Console::new(Arc::clone(cluster), stopping.clone());
+        let full = console.redirect_root(full);
         let routes = |transport: Transport| {
             // The console is outside of the CORS headers: no other page may read it.
             let full = full.clone().merge(console.router(transport));

@@ -77,3 +77,32 @@ fn a_logout_revokes_the_token_and_a_restarted_member_without_a_quorum_shows_its_
     members[1].wait_until_ready();
     until("it is revoked", async || (read_with_token(&members[1], &copy) == 401).then_some(()));
 }
+
+#[test]
+fn only_a_browser_is_sent_from_the_root_to_a_console_that_is_on() {
+    const BROWSER: &str = "Accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n";
+    const JAVA: &str = "Accept: text/html, image/gif, */*; q=.2\r\nUser-Agent: Java/17\r\n";
+    let [on, off] =
+        ["--enable-console=auto", "--enable-console=off"].map(|it| Member::start(&[it]));
+    let send = |member: &Member, line, headers| {
+        http1::try_send(member.client_port, line, headers, "").expect("it responds")
+    };
+
+    let redirect = send(&on, "GET /", BROWSER);
+    assert_eq!(redirect.status, 303);
+    assert!(redirect.head.lines().any(|it| it == "location: ui/"), "{}", redirect.head);
+
+    for (member, line, headers) in [
+        (&off, "GET /", BROWSER),
+        (&on, "GET /", ""),
+        (&on, "GET /", "Accept: */*\r\n"),
+        (&on, "GET /", JAVA),
+        (&on, "POST /", BROWSER),
+        (&on, "GET /other", BROWSER),
+    ] {
+        let response = send(member, line, headers);
+
+        assert_eq!((response.status, response.body.as_str()), (404, "404 page not found\n"));
+        assert!(response.head.contains("access-control-allow-origin"), "{}", response.head);
+    }
+}
