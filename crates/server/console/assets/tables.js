@@ -1,4 +1,5 @@
-// Sorts the rows of a table by the header that has `aria-sort`. `table.rs` describes the markup.
+// Sorts the rows of a table by the header that has `aria-sort`, and labels its cells for phones.
+// `table.rs` describes the markup.
 
 const collator = new Intl.Collator(document.documentElement.lang, { numeric: true });
 
@@ -24,6 +25,20 @@ export function showRows(table, rows = originals.get(table) ?? [...table.querySe
   for (const row of header instanceof HTMLTableCellElement ? sorted(rows, header) : rows) {
     if (row === next) next = row.nextElementSibling;
     else body.insertBefore(row, next);
+  }
+
+  labelCells(table);
+}
+
+/**
+ * A phone has no room for columns, so the style sheet shows each value alongside its heading.
+ * @param {Element} table
+ */
+function labelCells(table) {
+  const headings = [...table.querySelectorAll("th")].map((it) => it.textContent?.trim() ?? "");
+
+  for (const cell of table.querySelectorAll("td")) {
+    if (cell.colSpan === 1 && cell.closest("tbody")) cell.dataset.label = headings[cell.cellIndex] ?? "";
   }
 }
 
@@ -56,6 +71,8 @@ function sorted(rows, header) {
 function compareNumbers(a, b) {
   return parseFloat(a.replaceAll(",", "")) - parseFloat(b.replaceAll(",", ""));
 }
+
+document.querySelectorAll("table").forEach(labelCells);
 
 // Numbers begin with the largest. The third click returns to the original order.
 document.addEventListener("click", (event) => {

@@ -180,3 +180,29 @@ test("the flag turns the console off, or makes it read-only", async ({ page }) =
   expect(await status("/ui/confirm", headers, "action=delete&key=k&revision=2")).toBe(403);
   expect(cluster.ctl("get", "k")).toBe("k\nv");
 });
+
+test("the root leads to the console, whose pages name their cluster and member as text", async ({ page }) => {
+  const name = "<b>east</b>";
+  cluster = new Cluster();
+  await cluster.run(1, [`--name=${name}`, "--data-dir=m1", `--initial-cluster=${name}=${cluster.peerUrl(1)}`, "--enable-console=on"]);
+  cluster.ctl("keyspace", "create", "shop");
+  const id = (...words) => BigInt(/"cluster_id":(\d+)/.exec(cluster.ctl("get", "x", "-w=json", ...words))[1]).toString(16);
+  const own = id();
+  const ofTenant = id("--keyspace=shop");
+  const identity = page.locator("#identity dd");
+
+  await page.goto(cluster.url(1));
+  await expect(page).toHaveURL(`${cluster.url(1)}/ui/`);
+  await expect(page).toHaveTitle(`Overview · ${name} · ${own} · MetaStore`);
+  await expect(identity).toHaveText([own, `${name} ${cluster.url(1)}`]);
+
+  await page.goto(`${cluster.url(1)}/ui/keys?keyspace=shop`);
+  await expect(identity).toHaveText([ofTenant, name]);
+
+  addUsers();
+  await page.setViewportSize({ width: 360, height: 720 });
+  await page.goto(cluster.url(1));
+  await expect(page.getByLabel("Password")).toBeVisible();
+  await expect(identity).toHaveText([own, name]);
+  await expect(identity.first()).toBeInViewport();
+});

@@ -17,6 +17,19 @@ async function grant(page, id, agent) {
   return id.toString(16);
 }
 
+/**
+ * Runs in a page, and names the parts that scroll sideways and the controls outside the window.
+ * @returns {string[]}
+ */
+function findOverflows() {
+  const parts = [...document.querySelectorAll("html, main, .side, .card, .scroll")];
+  const controls = [...document.querySelectorAll("a, button, input, select, textarea")];
+
+  const tooWide = parts.filter((it) => it.scrollWidth > it.clientWidth);
+  const outside = controls.filter((it) => it.getBoundingClientRect().right > innerWidth);
+  return [...tooWide, ...outside].map((it) => `${it.localName}.${it.className}`);
+}
+
 test("headers sort by value, also by keyboard, and say when they sort only a page", async ({ page }) => {
   cluster.put([["s/a", "x".repeat(900)], ["s/b/1", ""], ["s/c", "x".repeat(2000)], ["s/d", "x".repeat(30)]]);
   const note = page.getByText("Only the rows on this page are sorted.");
@@ -82,7 +95,7 @@ test("a lease shows its keys, its lock and its holder", async ({ page }) => {
   await expect(page.locator("td.client")).toHaveText("unknown");
 });
 
-test("every page fits 1,280 pixels with long names, keys and URLs", async ({ page }) => {
+test("every page fits a laptop, a tablet and a phone with long names, keys and URLs", async ({ page }) => {
   const long = "w".repeat(200);
   const key = `${long}/${long}`;
   const keyspace = long.slice(0, 60);
@@ -97,13 +110,36 @@ test("every page fits 1,280 pixels with long names, keys and URLs", async ({ pag
   const pages = ["", "keys", `keys?prefix=${long}/`, `keys?keyspace=${keyspace}`, "changes", "restore?undo=3", "watch?from=1", "leases"];
   pages.push("lease?id=7", "lease?id=8", "clients", "keyspaces", "operations", `confirm?action=delete-prefix&key=${key}`);
   pages.push(...["key", "edit", "history", "users"].map((name) => `${name}?key=${key}`));
-  await page.setViewportSize({ width: 1280, height: 720 });
+  pages.push("login", "missing", "manual?topic=operations/explain.md", "manual?topic=configuration.md");
+
   for (const path of pages) {
-    expect((await open(page, path)).status(), path).toBe(200);
+    expect((await open(page, path)).status(), path).toBe(path === "missing" ? 404 : 200);
     if (path.startsWith("watch")) await expect(names(page)).toHaveCount(2);
-    const tooWide = (all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.className);
-    expect.soft(await page.locator("html, main, .side, .card, .scroll").evaluateAll(tooWide), path).toEqual([]);
+
+    for (const width of [1280, 768, 360]) {
+      await page.setViewportSize({ width, height: 720 });
+      expect.soft(await page.evaluate(findOverflows), `${path} at ${width} pixels`).toEqual([]);
+    }
   }
+});
+
+test("a phone shows each value of a table with its heading, and sorts it", async ({ page }) => {
+  cluster.put([["p/a", "x"], ["p/b", "xxx"]]);
+  await page.setViewportSize({ width: 360, height: 720 });
+  const label = (cell) => cell.evaluate((it) => getComputedStyle(it, "::before").content);
+
+  await open(page, "keys?prefix=p/");
+  await header(page, "Size").click();
+  await expect(names(page)).toHaveText(["b", "a"]);
+  expect(await label(page.getByRole("cell", { name: "3 B" }))).toBe('"Size"');
+  await expectAccessible(page);
+
+  await open(page, "watch?from=1");
+  expect(await label(page.locator("td.number").first())).toBe('"Revision"');
+
+  await open(page, "");
+  await expect(page.locator("#members .address")).toBeVisible();
+  await expectAccessible(page);
 });
 
 test("the charts show what happened before the page was opened", async ({ page }) => {

@@ -9,7 +9,7 @@
 //! | [`confirm`], `action` | the changes that need a confirmation |
 //! | [`manual`] | the pages of the manual that findings link to |
 //! | [`error_page`] | the page for a problem |
-//! | `layout`, `menu`, `table`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, its menu, tables, the equivalent command, differences, lists of keys, the table of members |
+//! | `layout`, `identity`, `menu`, `table`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, its cluster and member, its menu, tables, the equivalent command, differences, lists of keys, the table of members |
 
 mod action;
 pub(crate) mod changes;
@@ -24,6 +24,7 @@ pub(crate) mod error_page;
 mod findings;
 pub(crate) mod history;
 mod holders;
+mod identity;
 pub(crate) mod key;
 pub(crate) mod keys;
 pub(crate) mod keyspaces;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
+use super::identity::Identity;
 use super::menu;
 use crate::Visit;
 use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
@@ -14,13 +15,15 @@ use crate::session::visit::PROOF;
 
 pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
     let sections = menu::sections(visit);
+    let identity = Identity::of(visit);
+
     let page = html! {
         (DOCTYPE)
         html lang=(visit.t("en", "zh-CN")) data-theme=[visit.preference("theme")] {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · MetaStore" }
+                title { (title) @if let Some(it) = &identity { " · " (it.title()) } " · MetaStore" }
                 link rel="icon" href=(visit.url("assets/icon.svg", []));
                 link rel="stylesheet" href=(visit.url("assets/console.css", []));
                 script type="module" src=(visit.url("assets/console.js", [])) {}
@@ -28,7 +31,7 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
             }
             body {
                 a.skip href="#content" { (visit.t("Skip to the content", "跳到正文")) }
-                (sidebar(visit, menu::links(visit, &sections)))
+                (sidebar(visit, identity.as_ref(), menu::links(visit, &sections)))
                 main #content { div #own-copy data-live { (own_copy(visit)) } (content) }
                 (menu::shortcuts(visit, &sections))
             }
@@ -63,10 +66,11 @@ fn own_copy(visit: &Visit) -> Markup {
     } }
 }
 
-fn sidebar(visit: &Visit, menu: Markup) -> Markup {
+fn sidebar(visit: &Visit, identity: Option<&Identity>, menu: Markup) -> Markup {
     html! {
         header.side {
             a.brand href=(visit.url("", [])) { img src=(visit.url("assets/icon.svg", [])) alt="" width="26" height="26"; "MetaStore" }
+            @if let Some(identity) = identity { (identity.show(visit)) }
             @if let Some(name) = visit.caller.notes.tenant() {
                 p.scope { (visit.t("Keyspace", "键空间")) " " strong { (name) } }
             }
