@@ -28,11 +28,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     // For programs that use reflection.
     std::fs::write(out_dir.join("descriptors.bin"), descriptors.encode_to_vec())?;
 
+    let mut with_names = tonic_prost_build::Config::new();
+    with_names.enable_type_names();
     tonic_prost_build::configure()
         .build_server(false)
         .bytes(".")
         .emit_rerun_if_changed(false)
-        .compile_fds(descriptors.clone())?;
+        .compile_fds_with_config(descriptors.clone(), with_names)?;
 
     own_services(&out_dir)?;
 
@@ -54,17 +56,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// The services that etcd does not have. The descriptors for reflection contain only those of etcd.
 fn own_services(out_dir: &Path) -> Result<(), Box<dyn Error>> {
-    let descriptors = protox::compile(
-        [
-            "batch.proto",
-            "clients.proto",
-            "keyspaces.proto",
-            "regions.proto",
-            "repairs.proto",
-            "upgrade.proto",
-        ],
-        [PROTO],
-    )?;
+    let names = std::fs::read_dir(PROTO)?.map(|file| Ok(file?.file_name()));
+    let mut names = names.collect::<std::io::Result<Vec<_>>>()?;
+    names.retain(|name| !FILES.iter().any(|of_etcd| name == of_etcd));
+    names.sort();
+
+    let descriptors = protox::compile(names, [PROTO])?;
     let own_dir = out_dir.join("own");
     std::fs::create_dir_all(&own_dir)?;
     tonic_prost_build::configure()

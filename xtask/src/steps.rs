@@ -17,15 +17,12 @@ pub(crate) const WORKSPACE: &[&str] = &["--workspace", "--locked", "--features=r
 /// Checks the project rules.
 pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
     let tree = Tree::read(root).context("read the checkout")?;
-    let report = tidy::check(&tree);
-    for remark in &report.remarks {
-        say(&format!("note: {remark}"))?;
-    }
-    for violation in &report.violations {
+    let violations = tidy::check(&tree);
+    for violation in &violations {
         say(&violation.to_string())?;
     }
-    say(&format!("tidy: {} files, {} violations", tree.len(), report.violations.len()))?;
-    Ok(report.violations.is_empty())
+    say(&format!("tidy: {} files, {} violations", tree.len(), violations.len()))?;
+    Ok(violations.is_empty())
 }
 
 /// Runs format, clippy, documentation, shellcheck, gofmt, go vet, ruff, eslint, tsc, cargo-deny and

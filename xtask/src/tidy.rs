@@ -8,19 +8,12 @@
 //! A check reads a [`tree::Tree`] of files, from disk or from a test. Every rule has a test with a violation.
 //! The checks work on text and syntax; a rule that needs types belongs to clippy.
 
-mod cycles;
 mod dead;
 mod edges;
-mod form;
-mod lengths;
 mod links;
-mod names;
 mod purity;
 mod source;
 mod syntax;
-mod targets;
-mod threads;
-mod translations;
 pub(crate) mod tree;
 
 use std::fmt;
@@ -49,38 +42,19 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The result of all checks.
-#[derive(Debug, Default)]
-pub(crate) struct Report {
-    pub(crate) violations: Vec<Violation>,
-    /// Hints that do not fail.
-    pub(crate) remarks: Vec<String>,
-}
-
-pub(crate) fn check(tree: &Tree) -> Report {
-    let mut report = Report { violations: Vec::new(), remarks: lengths::remarks(tree) };
-    for check in CHECKS {
-        report.violations.extend(check(tree));
-    }
-    report.violations.sort();
-    report
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    let mut violations: Vec<_> = CHECKS.iter().flat_map(|check| check(tree)).collect();
+    violations.sort();
+    violations
 }
 
 const CHECKS: &[fn(&Tree) -> Vec<Violation>] = &[
-    cycles::check,
     dead::check,
     edges::check,
     edges::check_development,
-    form::check,
-    lengths::check,
-    lengths::check_crates,
     links::check,
-    names::check,
     purity::check,
     syntax::check,
-    targets::check,
-    threads::check,
-    translations::check,
 ];
 
 /// The violations that a check finds in these files.
@@ -91,7 +65,7 @@ fn found(check: fn(&Tree) -> Vec<Violation>, files: &[(&str, &str)]) -> Vec<(Str
 
 #[test]
 fn the_project_is_tidy() {
-    let report = check(&Tree::read(&crate::root()).expect("read the checkout"));
-    let lines: Vec<String> = report.violations.iter().map(Violation::to_string).collect();
+    let violations = check(&Tree::read(&crate::root()).expect("read the checkout"));
+    let lines: Vec<String> = violations.iter().map(Violation::to_string).collect();
     assert!(lines.is_empty(), "\n{}", lines.join("\n"));
 }

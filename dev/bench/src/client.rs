@@ -166,7 +166,7 @@ impl workload::Connection for Connection {
     type Watchers = Responses;
 
     async fn call<M: Wire, R: Wire>(&self, method: Method, request: M) -> Result<R, Error> {
-        Connection::call(self, method.path, &request).await.map_err(Error::new)
+        Connection::call(self, method.path(), &request).await.map_err(Error::new)
     }
 
     async fn open<M: Wire, R: Wire>(
@@ -175,7 +175,7 @@ impl workload::Connection for Connection {
         first: M,
         is_last: bool,
     ) -> Result<Responses, Error> {
-        self.begin(method.path, &first, is_last).await.map_err(Error::new)
+        self.begin(method.path(), &first, is_last).await.map_err(Error::new)
     }
 
     /// On a stream of their own.

@@ -22,8 +22,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("thread-group", &[], &[]),
     ("storage", &["etcd-files", "takeover-plan", "thread-group"], &["state-model", "testkit"]),
     ("metastore-proto", &[], &[]),
-    ("static-link", &[], &[]),
-    ("free-pages", &[], &[]),
+    ("c-runtime", &[], &[]),
     ("git-commit", &[], &[]),
     ("metastore-dial", &[], &[]),
     ("conventions", &["metastore-dial"], &[]),
@@ -38,7 +37,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("ctl-core", &["key-tools", "etcd-files", "metastore-client"], &[]),
     ("migrate", &["ctl-core"], &[]),
     ("shadow", &["migrate"], &[]),
-    ("ctl", &["plans", "shadow", "static-link", "workload"], &["testkit"]),
+    ("ctl", &["plans", "shadow", "c-runtime", "workload"], &["testkit"]),
     ("setup", &["conventions"], &[]),
     ("config", &["conventions", "state"], &[]),
     (
@@ -54,11 +53,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("frontend", &["api"], &["testkit"]),
     ("console", &["key-tools", "api"], &[]),
     ("backup", &["key-tools", "api"], &[]),
-    (
-        "metastore",
-        &["backup", "console", "ctl", "free-pages", "frontend", "git-commit", "setup"],
-        &["testkit"],
-    ),
+    ("metastore", &["backup", "console", "ctl", "frontend", "git-commit", "setup"], &["testkit"]),
     // For development.
     ("features-base", &[], &[]),
     ("features-shell", &[], &[]),

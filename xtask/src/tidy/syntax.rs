@@ -1,4 +1,4 @@
-//! Every Rust file can be parsed. In one that cannot, the other rules would see no tests, functions or modules.
+//! Every Rust file can be parsed. In one that cannot, the other rules would see no code or modules.
 
 use super::Violation;
 use super::tree::Tree;

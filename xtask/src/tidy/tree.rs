@@ -57,7 +57,7 @@ impl Tree {
 
     fn insert(&mut self, path: String, text: String) {
         if path.ends_with(".rs") {
-            self.sources.insert(path.clone(), Source::parse(&path, &text));
+            self.sources.insert(path.clone(), Source::parse(&text));
         }
         self.texts.insert(path, text);
     }
@@ -77,11 +77,6 @@ impl Tree {
     ) -> impl Iterator<Item = (&'a str, &'a str)> + 'a {
         let texts = self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()));
         texts.filter(move |(path, _)| path.ends_with(ending))
-    }
-
-    /// The directories of the crates.
-    pub(crate) fn crates(&self) -> impl Iterator<Item = &str> {
-        self.texts.keys().filter_map(|path| path.strip_suffix("/Cargo.toml"))
     }
 
     pub(crate) fn sources(&self) -> impl Iterator<Item = (&str, &Source)> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metastore_certificates::trust_settings;
-use metastore_client::{Client, Config, Rpc, Tls};
+use metastore_client::{Client, Config, Reason, Rpc, Tls};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::Credentials;
 use parking_lot::Mutex;
@@ -354,7 +354,7 @@ fn credentials(user: &str, password: &str, prompt: &str) -> Result<Option<Creden
 impl Cluster {
     /// Sends a request and returns the whole answer.
     pub fn call<M: Call>(&self, request: M) -> impl Future<Output = Result<M::Response, Failure>> {
-        self.call_path(request.rpc(), M::PATH, request.encode_to_vec())
+        self.call_path(request.rpc(), M::METHOD.path(), request.encode_to_vec())
     }
 
     async fn call_path<R: Message + Default>(
@@ -388,7 +388,7 @@ impl Cluster {
     pub async fn check_read(&self) -> Result<(), Failure> {
         match self.call(pb::RangeRequest { key: "health".into(), ..Default::default() }).await {
             // The leader has confirmed the read before the user was rejected.
-            Err(failure) if !failure.message().ends_with("permission denied") => Err(failure),
+            Err(failure) if !failure.is(Reason::PermissionDenied) => Err(failure),
             _ => Ok(()),
         }
     }

@@ -28,6 +28,10 @@ pub struct Failure {
     exit: Exit,
     /// Another attempt may succeed.
     is_temporary: bool,
+    /// Why a member has refused the request.
+    reason: Option<Reason>,
+    /// The member is etcd or an older release, and lacks the method.
+    is_unknown_call: bool,
     /// Empty if everything was said before.
     message: String,
     /// What the connection says about a request that nobody has answered.
@@ -37,7 +41,15 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
-        Failure { exit, is_temporary: false, message: message.into(), cause: None, advice: None }
+        Failure {
+            exit,
+            is_temporary: false,
+            reason: None,
+            is_unknown_call: false,
+            message: message.into(),
+            cause: None,
+            advice: None,
+        }
     }
 
     /// A failure without an exit code of its own.
@@ -61,7 +73,7 @@ impl Failure {
 
     /// A failed request. `status` is the last answer of a member.
     pub fn request(error: &Error, status: Option<&Status>) -> Failure {
-        let failure = Failure::error(message(error, status));
+        let failure = Failure::error(message(error, status)).refused_by(error);
         let failure = Failure { is_temporary: error.is_temporary(), ..failure };
         match error {
             Error::Timeout { .. } | Error::Unreachable { .. } => failure.unanswered(error, status),
@@ -73,6 +85,24 @@ impl Failure {
                 Failure { advice, ..failure }
             }
         }
+    }
+
+    /// A refusal with this text, such as the one with which a member ends a stream.
+    pub fn refusal(text: String) -> Failure {
+        let error = Error::refused(&text);
+        Failure::error(text).refused_by(&error)
+    }
+
+    fn refused_by(self, error: &Error) -> Failure {
+        let Error::Refused { reason, message } = error else { return self };
+
+        // These texts are those of gRPC, which the client has no reason for.
+        let is_too_large = message.contains("message larger than max");
+        let is_unknown_call =
+            ["unknown service", "unknown method"].iter().any(|it| message.starts_with(it));
+
+        let reason = Some(if is_too_large { Reason::RequestTooLarge } else { *reason });
+        Failure { reason, is_unknown_call, ..self }
     }
 
     /// Adds why no member has answered, as far as the connection knows it.
@@ -92,7 +122,7 @@ impl Failure {
 
     /// A message that this client refuses to send or to receive.
     pub(crate) fn request_limit(what: &str) -> Failure {
-        Failure::error(format!("rpc error: code = ResourceExhausted desc = {what}"))
+        Failure::refusal(format!("rpc error: code = ResourceExhausted desc = {what}"))
     }
 
     /// Adds what the user can do.
@@ -141,6 +171,19 @@ impl Failure {
     /// What to do, if the connection has failed because of TLS.
     pub fn tls_advice(&self) -> Option<String> {
         advice::of_tls(self.cause()?)
+    }
+
+    pub fn reason(&self) -> Option<Reason> {
+        self.reason
+    }
+
+    pub fn is(&self, reason: Reason) -> bool {
+        self.reason == Some(reason)
+    }
+
+    /// See the field.
+    pub fn is_unknown_call(&self) -> bool {
+        self.is_unknown_call
     }
 
     pub fn is_temporary(&self) -> bool {
@@ -210,4 +253,16 @@ fn cause(error: &dyn std::error::Error) -> Option<String> {
     let last = causes.last()?;
 
     Some(last.downcast_ref::<Status>().map_or_else(|| last.to_string(), of_status))
+}
+
+#[test]
+fn a_failure_keeps_its_reason_when_its_text_changes() {
+    let failure = |text| Failure::from(Error::refused(text)).map_message(|_| "other".to_owned());
+
+    assert!(failure("etcdserver: permission denied").is(Reason::PermissionDenied));
+    assert!(
+        failure("grpc: received message larger than max (9 vs. 8)").is(Reason::RequestTooLarge)
+    );
+    assert!(failure("unknown service metastore.v1.Batch").is_unknown_call());
+    assert!(!Failure::error("a key: permission denied").is(Reason::PermissionDenied));
 }

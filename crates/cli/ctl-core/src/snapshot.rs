@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use metastore_client::Rpc;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::io::AsyncWriteExt as _;
@@ -42,7 +43,7 @@ async fn write(cluster: &Cluster, path: &Path) -> Result<String, Failure> {
     #[cfg(unix)]
     options.mode(0o600);
     let mut file = options.open(path).await.map_err(failed("create"))?;
-    let (rpc, send) = (Rpc::local("Snapshot"), send!(MaintenanceClient.snapshot));
+    let (rpc, send) = (Rpc::of(Method::Snapshot), send!(MaintenanceClient.snapshot));
     let mut parts = cluster.open(rpc, pb::SnapshotRequest {}, send).await?;
     let (mut version, mut last_bytes, mut count) = (String::new(), 0, 0_u64);
     let interrupted = |status: tonic::Status| Failure::new(Exit::Interrupted, of_status(&status));

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    static_link::adapt_to_host();
+    c_runtime::adapt_to_host();
     conventions::signals::install_defaults();
     ctl::run(std::env::args_os(), ctl::Host::Separate)
 }

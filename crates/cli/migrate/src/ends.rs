@@ -3,6 +3,7 @@
 use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::metastore::v1::{KeyspaceListRequest, UpgradeStatusRequest};
@@ -136,7 +137,7 @@ struct Identity {
 
 impl Identity {
     async fn of(client: &Client) -> Result<Identity, Error> {
-        let (rpc, request) = (Rpc::repeatable("MemberList"), pb::MemberListRequest::default());
+        let (rpc, request) = (Rpc::of(Method::MemberList), pb::MemberListRequest::default());
         let answer = request.send_as(rpc, client).await?;
         let cluster_id = answer.header.map_or(0, |header| header.cluster_id);
         Ok(Identity { cluster_id, members: answer.members })

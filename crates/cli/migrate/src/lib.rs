@@ -32,7 +32,7 @@ mod users;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use metastore_client::{Client, Get};
+use metastore_client::{Client, Get, Reason};
 use metastore_proto::etcdserverpb::AlarmType;
 use serde_json::json;
 
@@ -42,7 +42,7 @@ pub use changes::Changes;
 pub use comparison::compare;
 use comparison::{Keys, check_origin, compare_hashes};
 use ends::{check_ends, check_no_other_keyspaces, check_snapshot_source};
-use logins::{Logins, TargetLogins, WRONG_PASSWORD, connect, is_of_login};
+use logins::{Logins, TargetLogins, connect, is_of_login};
 use migration::Migration;
 use report::Report;
 use seed::Seed;
@@ -88,7 +88,7 @@ impl Migrate {
                      for the source, and --to-user, --to-cert and --to-admin for the new cluster.",
                 );
             }
-            if message.contains(WRONG_PASSWORD) {
+            if failure.is(Reason::AuthFailed) {
                 return failure.advise("If the password has changed, pass the new one with --user, and the old one with --to-user.");
             }
             if self.to_keyspace.name.is_some() { failure.in_keyspace() } else { failure }
@@ -151,7 +151,7 @@ impl Migrate {
     ) -> Result<(), Failure> {
         let is_locked_out = match migration.copy_users().await {
             // The new password has arrived.
-            Err(failure) if failure.message().contains(WRONG_PASSWORD) => true,
+            Err(failure) if failure.is(Reason::AuthFailed) => true,
             copied => copied.map(|()| false)?,
         };
         let changed =

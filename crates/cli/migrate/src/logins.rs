@@ -13,15 +13,12 @@ use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input;
 use ctl_core::keyspaces::DEFAULT;
-use metastore_client::{Client, Config};
+use metastore_client::{Client, Config, Reason};
 
 use super::alarm::{FOLLOWING, has_alarm};
 
 /// How long a request waits for a limit on the rate of requests, which the command shares with the clients of a keyspace.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(120);
-
-/// A part of the error of a failed login.
-pub(super) const WRONG_PASSWORD: &str = "authentication failed";
 
 // No documentation: it would replace that of the command.
 #[derive(Args, Debug)]
@@ -118,13 +115,8 @@ fn with_certificate(context: &Context, cert: Option<&String>, key: Option<&Strin
 
 /// Whether another login or certificate could succeed.
 pub(super) fn is_of_login(failure: &Failure) -> bool {
-    [
-        "user name is empty",
-        "permission denied",
-        "invalid auth token",
-        "more than one keyspace",
-        WRONG_PASSWORD,
-    ]
-    .iter()
-    .any(|part| failure.message().contains(part))
+    use Reason::{AuthFailed, InvalidAuthToken, KeyspaceConflict, PermissionDenied, UserEmpty};
+
+    let reasons = [AuthFailed, InvalidAuthToken, KeyspaceConflict, PermissionDenied, UserEmpty];
+    reasons.into_iter().any(|reason| failure.is(reason))
 }

@@ -17,6 +17,7 @@ use ctl_core::failure::Failure;
 use ctl_core::join::join_all;
 use futures_util::FutureExt as _;
 use metastore_client::{Client, Error, Event, Get, KeyRange, KeyValue, LeaseId, Reason, Rpc};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -218,7 +219,7 @@ impl Target {
             let answers: Result<Vec<_>, Status> = join_all(sent).await.into_iter().collect();
             answers.map(Response::new)
         };
-        let answers = self.client.call(Rpc::once("Txn"), (), send).await?;
+        let answers = self.client.call(Rpc::of(Method::Txn), (), send).await?;
         let mut answers = answers.iter().zip(changes);
         answers.try_for_each(|(answer, change)| check_revision(answer.get_ref(), change.revision))
     }
@@ -227,7 +228,7 @@ impl Target {
         let send = |channel, call: Request<()>| {
             send!(KvClient.txn)(channel, self.request(call.metadata(), revision, txn.clone()))
         };
-        let answer = self.client.call(Rpc::once("Txn"), (), send).await?;
+        let answer = self.client.call(Rpc::of(Method::Txn), (), send).await?;
         check_revision(&answer, revision).map(|()| answer)
     }
 

@@ -3,11 +3,10 @@
 use std::hash::{DefaultHasher, Hasher as _};
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::response_op::Response;
 use prost::{DecodeError, Message};
-
-use super::method::Method;
 
 /// The first byte of an answer with a header: field 1, followed by its length.
 const HEADER_TAG: u8 = 0x0a;
@@ -40,12 +39,7 @@ impl Answer {
             Method::LeaseTimeToLive => {
                 Answer::of_lease(pb::LeaseTimeToLiveResponse::decode(response)?.granted_ttl)
             }
-            Method::Put
-            | Method::DeleteRange
-            | Method::Compact
-            | Method::LeaseGrant
-            | Method::LeaseRevoke
-            | Method::Auth(_) => Answer::of_bytes(without_header(&response)?),
+            _ => Answer::of_bytes(without_header(&response)?),
         })
     }
 

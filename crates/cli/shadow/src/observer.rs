@@ -18,13 +18,13 @@ use ctl_core::failure::Failure;
 use ctl_core::join::join_all;
 use ctl_core::output::quoted;
 use metastore_client::{Client, Error, Event, LeaseId};
+use metastore_proto::calls::{Method, Shape};
 use metastore_proto::etcdserverpb as pb;
 use migrate::{Changes, Target, request_of, revision_of};
 use prost::Message as _;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
 
 use super::answers::Answer;
-use super::method::Method;
 use super::question::{COMPACTED, Call, FUTURE_REVISION, Question, Write};
 use super::report::Report;
 use super::secondary::{ask, refusal};
@@ -340,7 +340,7 @@ impl Observer {
             self.report.left_out += 1;
             return Ok(());
         }
-        if !question.method.is_stream() {
+        if question.method.shape() != Shape::Bidirectional {
             self.report.secondary.add(latency);
         }
         let revision =

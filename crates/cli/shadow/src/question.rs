@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ctl_core::output::quoted;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
@@ -10,7 +11,7 @@ use prost::{DecodeError, Message as _};
 use tonic::{Code, Status};
 
 use super::answers::{Answer, revision};
-use super::method::Method;
+use super::method::is_about_users;
 use super::tap::Exchange;
 
 pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -172,7 +173,7 @@ impl Question {
 
     /// Whether both have the same answers in any order.
     pub(super) fn is_independent_of(&self, other: &Question) -> bool {
-        let is_ordered = |method| matches!(method, Method::Compact | Method::Auth(_));
+        let is_ordered = |method| method == Method::Compact || is_about_users(method);
         let changes_lease = |method| matches!(method, Method::LeaseGrant | Method::LeaseRevoke);
         let methods = [self.method, other.method];
         !methods.into_iter().any(is_ordered)
@@ -190,7 +191,7 @@ fn is_repeatable(method: Method, status: &Status) -> bool {
             true
         }
         // A name exists already, or is missing.
-        Method::Auth(_) => {
+        _ if is_about_users(method) => {
             status.code() == Code::FailedPrecondition
                 && (message.contains("name") || message.contains("granted"))
         }

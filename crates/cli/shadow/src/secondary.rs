@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use metastore_client::{BytesCodec, Error, Rpc};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use migrate::Target;
 use prost::Message as _;
@@ -12,7 +13,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::answers::Answer;
-use super::method::Method;
 use super::question::Question;
 use super::watchers::event_revision;
 

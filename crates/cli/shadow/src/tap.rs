@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
+use metastore_proto::calls::{Method, Shape};
 use tonic::{Code, Status};
 
 use super::frames::{Content, Frame, Frames, Headers, Messages, Unreadable};
-use super::method::Method;
+use super::method::compared;
 use super::relay::Side;
 use super::watchers::Watchers;
 
@@ -94,13 +95,16 @@ impl Tap {
 
     /// The times of the requests that wait for their answer.
     pub(super) fn unanswered(&self) -> impl Iterator<Item = Instant> {
-        self.calls.values().filter(|call| !call.method.is_stream()).map(|call| call.asked)
+        self.calls
+            .values()
+            .filter(|call| call.method.shape() != Shape::Bidirectional)
+            .map(|call| call.asked)
     }
 
     fn take_request(&mut self, Frame { stream, content }: Frame, at: Instant, found: &mut Found) {
         match content {
             Content::Headers(headers) => {
-                if let Some(method) = Method::of(&headers.path) {
+                if let Some(method) = compared(&headers.path) {
                     let (requests, responses, watchers) = Default::default();
                     let call = Call { method, requests, responses, asked: at, watchers };
                     self.calls.insert(stream, call);
@@ -132,7 +136,7 @@ impl Tap {
         match content {
             Content::Data(data) => return call.take_data(&data, found),
             Content::Headers(headers) if !headers.is_end => return Ok(()),
-            Content::Headers(headers) if !call.method.is_stream() => {
+            Content::Headers(headers) if call.method.shape() != Shape::Bidirectional => {
                 let status = status(&headers).ok_or(Unreadable)?;
                 let response = if status.code() == Code::Ok {
                     Ok(call.responses.join()?)
@@ -169,7 +173,7 @@ impl Call {
 
     fn take_data(&mut self, data: &[u8], found: &mut Found) -> Result<(), Unreadable> {
         self.responses.push(data);
-        while self.method.is_stream()
+        while self.method.shape() == Shape::Bidirectional
             && let Some(response) = self.responses.next()?
         {
             if self.method == Method::Watch {

@@ -79,7 +79,7 @@ impl<C: Connection> Clients<C> {
         let leases: Vec<_> = self.senders.into_iter().filter_map(Sender::into_lease).collect();
         for (connection, id) in leases {
             let revoke = pb::LeaseRevokeRequest { id };
-            connection.call::<_, pb::LeaseRevokeResponse>(Method::REVOKE, revoke).await?;
+            connection.call::<_, pb::LeaseRevokeResponse>(Method::LeaseRevoke, revoke).await?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+pub use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb::{PutRequest, WatchCreateRequest};
 use prost::Message;
 
@@ -20,34 +21,6 @@ impl Error {
 pub trait Wire: Message + Default + Clone + 'static {}
 
 impl<M: Message + Default + Clone + 'static> Wire for M {}
-
-/// A gRPC method.
-#[derive(Clone, Copy, Debug)]
-pub struct Method {
-    pub path: &'static str,
-    /// A second execution changes nothing.
-    pub is_repeatable: bool,
-}
-
-impl Method {
-    pub(crate) const PUT: Method = Method::once("/etcdserverpb.KV/Put");
-    pub(crate) const TXN: Method = Method::once("/etcdserverpb.KV/Txn");
-    pub(crate) const RANGE: Method = Method::repeatable("/etcdserverpb.KV/Range");
-    pub(crate) const RANGE_STREAM: Method = Method::repeatable("/etcdserverpb.KV/RangeStream");
-    pub(crate) const GRANT: Method = Method::once("/etcdserverpb.Lease/LeaseGrant");
-    pub const REVOKE: Method = Method::once("/etcdserverpb.Lease/LeaseRevoke");
-    pub(crate) const KEEP_ALIVE: Method = Method::repeatable("/etcdserverpb.Lease/LeaseKeepAlive");
-    pub(crate) const SNAPSHOT: Method = Method::repeatable("/etcdserverpb.Maintenance/Snapshot");
-    pub(crate) const HASH: Method = Method::repeatable("/etcdserverpb.Maintenance/HashKV");
-
-    const fn once(path: &'static str) -> Method {
-        Method { path, is_repeatable: false }
-    }
-
-    const fn repeatable(path: &'static str) -> Method {
-        Method { path, is_repeatable: true }
-    }
-}
 
 /// A connection to a cluster. Clones share it.
 pub trait Connection: Clone + Send + Sync + 'static {

@@ -115,7 +115,7 @@ impl Objects {
 
 async fn revision_of(connection: &impl Connection, key: Bytes) -> Result<i64, Error> {
     let get = pb::RangeRequest { key, ..Default::default() };
-    let found: pb::RangeResponse = connection.call(Method::RANGE, get).await?;
+    let found: pb::RangeResponse = connection.call(Method::Range, get).await?;
     Ok(found.kvs.first().map_or(0, |object| object.mod_revision))
 }
 
@@ -126,7 +126,7 @@ async fn replace(
     revision: i64,
 ) -> Result<i64, Error> {
     let txn = replace_if_unchanged(put, revision);
-    let response: pb::TxnResponse = connection.call(Method::TXN, txn).await?;
+    let response: pb::TxnResponse = connection.call(Method::Txn, txn).await?;
     let header = response.header.filter(|_| response.succeeded);
     header.map(|header| header.revision).ok_or_else(|| Error::new("an object has another revision"))
 }

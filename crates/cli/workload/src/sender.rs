@@ -90,7 +90,7 @@ impl<C: Connection> Sender<C> {
             streams = self.watch().await?;
         }
         let put = self.keys.put(self.watcher().key);
-        self.connection.call::<_, pb::PutResponse>(Method::PUT, put).await?;
+        self.connection.call::<_, pb::PutResponse>(Method::Put, put).await?;
         for stream in &mut streams {
             let mut events = 0;
             while events < self.load.stream_watchers {
@@ -111,7 +111,7 @@ impl<C: Connection> Sender<C> {
             None => {
                 let id = *self.lease.insert(grant(&self.connection, &self.load).await?);
                 let first = pb::LeaseKeepAliveRequest { id };
-                self.connection.open(Method::KEEP_ALIVE, first, false).await?
+                self.connection.open(Method::LeaseKeepAlive, first, false).await?
             }
         };
         if stream.next().await?.is_none_or(|renewed| renewed.ttl <= 0) {
@@ -127,10 +127,10 @@ impl<C: Connection> Client for Sender<C> {
         let (connection, keys) = (&self.connection, &self.keys);
         let index = fastrand::u32(..keys.count);
         let key = keys.key(index);
-        let range = |request| connection.call::<_, pb::RangeResponse>(Method::RANGE, request);
+        let range = |request| connection.call::<_, pb::RangeResponse>(Method::Range, request);
         match self.load.workload {
             Workload::Put => {
-                connection.call::<_, pb::PutResponse>(Method::PUT, keys.put(key)).await.map(drop)
+                connection.call::<_, pb::PutResponse>(Method::Put, keys.put(key)).await.map(drop)
             }
             Workload::Batch => connection.put_all(keys.batch(index - index % REQUEST_KEYS)).await,
             Workload::Get => range(pb::RangeRequest { key, ..Default::default() }).await.map(drop),
@@ -140,7 +140,7 @@ impl<C: Connection> Client for Sender<C> {
             Workload::ListAll => range(keys.all()).await.map(drop),
             Workload::ListPaged => list_in_pages(connection, keys.all()).await,
             Workload::ListStreamed => {
-                read::<_, pb::RangeStreamResponse>(connection, Method::RANGE_STREAM, keys.all())
+                read::<_, pb::RangeStreamResponse>(connection, Method::RangeStream, keys.all())
                     .await
             }
             Workload::Count => {
@@ -148,7 +148,7 @@ impl<C: Connection> Client for Sender<C> {
             }
             Workload::Txn => {
                 let txn = put_if(TargetUnion::Version(0), CompareResult::Greater, keys.put(key));
-                connection.call::<_, pb::TxnResponse>(Method::TXN, txn).await.map(drop)
+                connection.call::<_, pb::TxnResponse>(Method::Txn, txn).await.map(drop)
             }
             Workload::Watch => self.put_and_watch().await,
             Workload::NewWatcher => {
@@ -159,11 +159,11 @@ impl<C: Connection> Client for Sender<C> {
             Workload::KeepAlive => self.keep_alive().await,
             Workload::Snapshot => {
                 let request = pb::SnapshotRequest {};
-                read::<_, pb::SnapshotResponse>(connection, Method::SNAPSHOT, request).await
+                read::<_, pb::SnapshotResponse>(connection, Method::Snapshot, request).await
             }
             Workload::Hash => {
                 let request = pb::HashKvRequest { revision: 0 };
-                connection.call::<_, pb::HashKvResponse>(Method::HASH, request).await.map(drop)
+                connection.call::<_, pb::HashKvResponse>(Method::HashKV, request).await.map(drop)
             }
             Workload::Kubernetes => {
                 let objects = self.objects.as_mut().expect("they were created");
@@ -174,7 +174,7 @@ impl<C: Connection> Client for Sender<C> {
 }
 
 async fn grant(connection: &impl Connection, load: &Load) -> Result<i64, Error> {
-    let granted: pb::LeaseGrantResponse = connection.call(Method::GRANT, load.grant()).await?;
+    let granted: pb::LeaseGrantResponse = connection.call(Method::LeaseGrant, load.grant()).await?;
     Ok(granted.id)
 }
 
@@ -192,7 +192,7 @@ async fn read<M: Wire, R: Wire>(
 async fn list_in_pages(connection: &impl Connection, all: pb::RangeRequest) -> Result<(), Error> {
     let mut request = pb::RangeRequest { limit: PAGE_KEYS, ..all };
     loop {
-        let page: pb::RangeResponse = connection.call(Method::RANGE, request.clone()).await?;
+        let page: pb::RangeResponse = connection.call(Method::Range, request.clone()).await?;
         let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
         request.key = [&last.key[..], &[0]].concat().into();
         if request.revision == 0 {

@@ -2,6 +2,7 @@
 
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::authpb::{self, UserAddOptions};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
@@ -118,7 +119,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn enable(&self) -> Result<(), Error> {
         let request = pb::AuthEnableRequest {};
-        let rpc = Rpc::once("AuthEnable");
+        let rpc = Rpc::of(Method::AuthEnable);
         self.0.call(rpc, request, send!(AuthClient.auth_enable)).await.map(drop)
     }
 
@@ -138,7 +139,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn disable(&self) -> Result<(), Error> {
         let request = pb::AuthDisableRequest {};
-        let rpc = Rpc::once("AuthDisable");
+        let rpc = Rpc::of(Method::AuthDisable);
         self.0.call(rpc, request, send!(AuthClient.auth_disable)).await.map(drop)
     }
 
@@ -156,7 +157,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn is_enabled(&self) -> Result<bool, Error> {
         let request = pb::AuthStatusRequest {};
-        let rpc = Rpc::repeatable("AuthStatus");
+        let rpc = Rpc::of(Method::AuthStatus);
         let answer = self.0.call(rpc, request, send!(AuthClient.auth_status)).await?;
         Ok(answer.enabled)
     }
@@ -177,7 +178,7 @@ impl Auth {
             password: password.to_owned(),
             ..pb::AuthUserAddRequest::default()
         };
-        let rpc = Rpc::once("UserAdd");
+        let rpc = Rpc::of(Method::UserAdd);
         self.0.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
     }
 
@@ -198,7 +199,7 @@ impl Auth {
             options: Some(UserAddOptions { no_password: true }),
             ..pb::AuthUserAddRequest::default()
         };
-        let rpc = Rpc::once("UserAdd");
+        let rpc = Rpc::of(Method::UserAdd);
         self.0.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
     }
 
@@ -219,7 +220,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn delete_user(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthUserDeleteRequest { name: name.to_owned() };
-        let rpc = Rpc::once("UserDelete");
+        let rpc = Rpc::of(Method::UserDelete);
         self.0.call(rpc, request, send!(AuthClient.user_delete)).await.map(drop)
     }
 
@@ -239,7 +240,7 @@ impl Auth {
             password: password.to_owned(),
             ..pb::AuthUserChangePasswordRequest::default()
         };
-        let rpc = Rpc::once("UserChangePassword");
+        let rpc = Rpc::of(Method::UserChangePassword);
         self.0.call(rpc, request, send!(AuthClient.user_change_password)).await.map(drop)
     }
 
@@ -256,7 +257,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn users(&self) -> Result<Vec<String>, Error> {
         let request = pb::AuthUserListRequest {};
-        let rpc = Rpc::repeatable("UserList");
+        let rpc = Rpc::of(Method::UserList);
         let answer = self.0.call(rpc, request, send!(AuthClient.user_list)).await?;
         Ok(answer.users)
     }
@@ -273,7 +274,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn roles_of(&self, user: &str) -> Result<Vec<String>, Error> {
         let request = pb::AuthUserGetRequest { name: user.to_owned() };
-        let rpc = Rpc::repeatable("UserGet");
+        let rpc = Rpc::of(Method::UserGet);
         let answer = self.0.call(rpc, request, send!(AuthClient.user_get)).await?;
         Ok(answer.roles)
     }
@@ -292,7 +293,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), Error> {
         let request = pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
-        let rpc = Rpc::once("UserGrantRole");
+        let rpc = Rpc::of(Method::UserGrantRole);
         self.0.call(rpc, request, send!(AuthClient.user_grant_role)).await.map(drop)
     }
 
@@ -310,7 +311,7 @@ impl Auth {
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), Error> {
         let request =
             pb::AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
-        let rpc = Rpc::once("UserRevokeRole");
+        let rpc = Rpc::of(Method::UserRevokeRole);
         self.0.call(rpc, request, send!(AuthClient.user_revoke_role)).await.map(drop)
     }
 
@@ -330,7 +331,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn add_role(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthRoleAddRequest { name: name.to_owned() };
-        let rpc = Rpc::once("RoleAdd");
+        let rpc = Rpc::of(Method::RoleAdd);
         self.0.call(rpc, request, send!(AuthClient.role_add)).await.map(drop)
     }
 
@@ -346,7 +347,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn delete_role(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthRoleDeleteRequest { role: name.to_owned() };
-        let rpc = Rpc::once("RoleDelete");
+        let rpc = Rpc::of(Method::RoleDelete);
         self.0.call(rpc, request, send!(AuthClient.role_delete)).await.map(drop)
     }
 
@@ -364,7 +365,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn roles(&self) -> Result<Vec<String>, Error> {
         let request = pb::AuthRoleListRequest {};
-        let rpc = Rpc::repeatable("RoleList");
+        let rpc = Rpc::of(Method::RoleList);
         let answer = self.0.call(rpc, request, send!(AuthClient.role_list)).await?;
         Ok(answer.roles)
     }
@@ -384,7 +385,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn permissions(&self, role: &str) -> Result<Vec<Permission>, Error> {
         let request = pb::AuthRoleGetRequest { role: role.to_owned() };
-        let rpc = Rpc::repeatable("RoleGet");
+        let rpc = Rpc::of(Method::RoleGet);
         let answer = self.0.call(rpc, request, send!(AuthClient.role_get)).await?;
         Ok(answer.perm.into_iter().map(Permission::from_message).collect())
     }
@@ -413,7 +414,7 @@ impl Auth {
         let perm = authpb::Permission { perm_type: perm_type.into(), key, range_end };
         let request =
             pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm: Some(perm) };
-        let rpc = Rpc::once("RoleGrantPermission");
+        let rpc = Rpc::of(Method::RoleGrantPermission);
         self.0.call(rpc, request, send!(AuthClient.role_grant_permission)).await.map(drop)
     }
 
@@ -436,7 +437,7 @@ impl Auth {
     ) -> Result<(), Error> {
         let KeyRange { key, end: range_end } = range.into();
         let request = pb::AuthRoleRevokePermissionRequest { role: role.to_owned(), key, range_end };
-        let rpc = Rpc::once("RoleRevokePermission");
+        let rpc = Rpc::of(Method::RoleRevokePermission);
         self.0.call(rpc, request, send!(AuthClient.role_revoke_permission)).await.map(drop)
     }
 }

@@ -11,6 +11,7 @@
 mod with_etcd;
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::metastore::v1 as batch_pb;
 use metastore_proto::metastore::v1::batch_client::BatchClient;
 use tonic::{Code, Status};
@@ -206,7 +207,7 @@ impl Client {
     pub async fn batch_put(&self, batch: BatchPut) -> Result<BatchResponse, Error> {
         let mut request = batch.0.clone();
         request.puts.iter_mut().for_each(|put| self.namespace.enter_key(&mut put.key));
-        let sent = self.call(Rpc::once("BatchPut"), request, send!(BatchClient.batch_put));
+        let sent = self.call(Rpc::of(Method::BatchPut), request, send!(BatchClient.batch_put));
         match sent.await {
             Err(error) if is_without_batches(&error) => self.put_each(batch).await,
             answer => answer.map(BatchResponse::from_message),
@@ -234,7 +235,7 @@ impl Client {
     pub async fn batch_delete(&self, batch: BatchDelete) -> Result<BatchResponse, Error> {
         let mut request = batch.0.clone();
         request.keys.iter_mut().for_each(|key| self.namespace.enter_key(key));
-        let rpc = Rpc::once("BatchDelete");
+        let rpc = Rpc::of(Method::BatchDelete);
         match self.call(rpc, request, send!(BatchClient.batch_delete)).await {
             Err(error) if is_without_batches(&error) => self.delete_each(batch).await,
             answer => answer.map(BatchResponse::from_message),
@@ -263,10 +264,7 @@ impl Client {
     pub async fn batch_get(&self, batch: BatchGet) -> Result<GetResponse, Error> {
         let mut request = batch.0.clone();
         request.keys.iter_mut().for_each(|key| self.namespace.enter_key(key));
-        let rpc = match request.serializable {
-            true => Rpc::local("BatchGet"),
-            false => Rpc::repeatable("BatchGet"),
-        };
+        let rpc = Rpc::of_read(Method::BatchGet, request.serializable);
         match self.call(rpc, request, send!(BatchClient.batch_get)).await {
             Err(error) if is_without_batches(&error) => self.get_in_parts(batch).await,
             answer => answer.map(|answer| GetResponse::from_message(answer, &self.namespace)),

@@ -1,5 +1,6 @@
 //! The members of the cluster.
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 
@@ -98,7 +99,7 @@ impl Cluster {
     /// If no member answered.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let request = pb::MemberListRequest { linearizable: true };
-        let rpc = Rpc::repeatable("MemberList");
+        let rpc = Rpc::of(Method::MemberList);
         let answer = self.0.call(rpc, request, send!(ClusterClient.member_list)).await?;
         Ok(answer.members.into_iter().map(Member::from_message).collect())
     }
@@ -166,7 +167,7 @@ impl Cluster {
 
     async fn add_with(&self, peer_ur_ls: Vec<String>, is_learner: bool) -> Result<Member, Error> {
         let request = pb::MemberAddRequest { peer_ur_ls, is_learner };
-        let rpc = Rpc::once("MemberAdd");
+        let rpc = Rpc::of(Method::MemberAdd);
         let answer = self.0.call(rpc, request, send!(ClusterClient.member_add)).await?;
         answer.member.map(Member::from_message).ok_or(Error::Protocol { what: "no member" })
     }
@@ -187,7 +188,7 @@ impl Cluster {
     /// If it was refused, for example because too few members would be left.
     pub async fn remove(&self, id: MemberId) -> Result<(), Error> {
         let request = pb::MemberRemoveRequest { id: id.0 };
-        let rpc = Rpc::once("MemberRemove");
+        let rpc = Rpc::of(Method::MemberRemove);
         self.0.call(rpc, request, send!(ClusterClient.member_remove)).await.map(drop)
     }
 
@@ -212,7 +213,7 @@ impl Cluster {
     ) -> Result<(), Error> {
         let peer_ur_ls = peer_urls.into_iter().map(Into::into).collect();
         let request = pb::MemberUpdateRequest { id: id.0, peer_ur_ls };
-        let rpc = Rpc::once("MemberUpdate");
+        let rpc = Rpc::of(Method::MemberUpdate);
         self.0.call(rpc, request, send!(ClusterClient.member_update)).await.map(drop)
     }
 
@@ -233,7 +234,7 @@ impl Cluster {
     /// [`Reason::LearnerNotReady`](crate::Reason::LearnerNotReady) until it has nearly all data.
     pub async fn promote(&self, id: MemberId) -> Result<(), Error> {
         let request = pb::MemberPromoteRequest { id: id.0 };
-        let rpc = Rpc::once("MemberPromote");
+        let rpc = Rpc::of(Method::MemberPromote);
         self.0.call(rpc, request, send!(ClusterClient.member_promote)).await.map(drop)
     }
 }

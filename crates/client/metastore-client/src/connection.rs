@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_core::future::BoxFuture;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
@@ -133,8 +134,11 @@ impl Connection {
             return Ok(Some(first));
         }
         // If none works, these attempts say why.
-        let (rpc, message, send) =
-            (Rpc::local("Check"), HealthCheckRequest::default(), send!(HealthClient.check));
+        let (rpc, message, send) = (
+            Rpc::of(Method::HealthCheck),
+            HealthCheckRequest::default(),
+            send!(HealthClient.check),
+        );
         match self.attempts(rpc, &message, &Token::none(), deadline, &send).await {
             Err(
                 error @ Error::Refused {
@@ -187,7 +191,7 @@ impl Connection {
         let authenticate = move |credentials: Credentials| async move {
             let Credentials { name, password, mut fallback_password } = credentials;
             let mut message = pb::AuthenticateRequest { name, password };
-            let (rpc, send) = (Rpc::repeatable("Authenticate"), send!(AuthClient.authenticate));
+            let (rpc, send) = (Rpc::of(Method::Authenticate), send!(AuthClient.authenticate));
             loop {
                 let answer = self.attempts(rpc, &message, &Token::none(), deadline, &send).await;
                 let is_wrong =

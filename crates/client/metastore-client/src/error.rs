@@ -104,7 +104,9 @@ pub enum Error {
 
 impl Error {
     /// A refusal with this text of the server. When a watch is refused, there is a description of the code before it.
-    pub(crate) fn refused(text: &str) -> Error {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused(text: &str) -> Error {
         let message = text.rsplit_once(" desc = ").map_or(text, |(_, message)| message);
         Error::Refused { reason: Reason::of(message), message: message.to_owned() }
     }

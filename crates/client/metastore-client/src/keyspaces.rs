@@ -2,6 +2,7 @@
 
 mod settings;
 
+use metastore_proto::calls::Method;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
@@ -115,7 +116,7 @@ impl Keyspaces {
     ) -> Result<Keyspace, Error> {
         let request =
             own_pb::KeyspaceCreateRequest { name: name.into(), settings: Some(settings.0) };
-        let (rpc, send) = (Rpc::once("KeyspaceCreate"), send!(KeyspacesClient.keyspace_create));
+        let (rpc, send) = (Rpc::of(Method::KeyspaceCreate), send!(KeyspacesClient.keyspace_create));
         Keyspace::from_response(self.0.call(rpc, request, send).await?)
     }
 
@@ -132,7 +133,7 @@ impl Keyspaces {
     /// # Errors
     /// If no member answered, or without the permission.
     pub async fn list(&self) -> Result<Vec<Keyspace>, Error> {
-        let (rpc, send) = (Rpc::repeatable("KeyspaceList"), send!(KeyspacesClient.keyspace_list));
+        let (rpc, send) = (Rpc::of(Method::KeyspaceList), send!(KeyspacesClient.keyspace_list));
         let response = self.0.call(rpc, own_pb::KeyspaceListRequest {}, send).await?;
         Ok(response.keyspaces.into_iter().map(Keyspace::from_message).collect())
     }
@@ -154,7 +155,7 @@ impl Keyspaces {
     /// [`Reason::KeyspaceNotFound`](crate::Reason::KeyspaceNotFound) if it does not exist.
     pub async fn get(&self, name: impl Into<String>) -> Result<Keyspace, Error> {
         let request = own_pb::KeyspaceGetRequest { name: name.into() };
-        let (rpc, send) = (Rpc::repeatable("KeyspaceGet"), send!(KeyspacesClient.keyspace_get));
+        let (rpc, send) = (Rpc::of(Method::KeyspaceGet), send!(KeyspacesClient.keyspace_get));
         Keyspace::from_response(self.0.call(rpc, request, send).await?)
     }
 
@@ -180,7 +181,7 @@ impl Keyspaces {
     ) -> Result<Keyspace, Error> {
         let request =
             own_pb::KeyspaceUpdateRequest { name: name.into(), settings: Some(settings.0) };
-        let (rpc, send) = (Rpc::once("KeyspaceUpdate"), send!(KeyspacesClient.keyspace_update));
+        let (rpc, send) = (Rpc::of(Method::KeyspaceUpdate), send!(KeyspacesClient.keyspace_update));
         Keyspace::from_response(self.0.call(rpc, request, send).await?)
     }
 
@@ -200,7 +201,7 @@ impl Keyspaces {
     /// If it does not exist, or is `default`.
     pub async fn delete(&self, name: impl Into<String>) -> Result<(), Error> {
         let request = own_pb::KeyspaceDeleteRequest { name: name.into(), only_restore: false };
-        let (rpc, send) = (Rpc::once("KeyspaceDelete"), send!(KeyspacesClient.keyspace_delete));
+        let (rpc, send) = (Rpc::of(Method::KeyspaceDelete), send!(KeyspacesClient.keyspace_delete));
         self.0.call(rpc, request, send).await.map(drop)
     }
 }

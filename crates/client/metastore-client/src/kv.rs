@@ -8,6 +8,7 @@ mod page_source;
 mod pages;
 mod requests;
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Channel;
@@ -45,7 +46,7 @@ impl Client {
         let mut request = get.into().0;
         self.namespace.enter(&mut request.key, &mut request.range_end);
         // A member answers it alone, whether it has a leader or not.
-        let rpc = if request.serializable { Rpc::local("Range") } else { Rpc::repeatable("Range") };
+        let rpc = Rpc::of_read(Method::Range, request.serializable);
         let answer = self.call(rpc, request, send_range).await?;
         Ok(GetResponse::from_message(answer, &self.namespace))
     }
@@ -86,7 +87,7 @@ impl Client {
     pub async fn put_with(&self, put: Put) -> Result<PutResponse, Error> {
         let mut request = put.0;
         self.namespace.enter_key(&mut request.key);
-        let answer = self.call(Rpc::once("Put"), request, send!(KvClient.put)).await?;
+        let answer = self.call(Rpc::of(Method::Put), request, send!(KvClient.put)).await?;
         Ok(PutResponse::from_message(answer, &self.namespace))
     }
 
@@ -107,7 +108,7 @@ impl Client {
     pub async fn delete(&self, delete: impl Into<Delete>) -> Result<DeleteResponse, Error> {
         let mut request = delete.into().0;
         self.namespace.enter(&mut request.key, &mut request.range_end);
-        let rpc = Rpc::once("DeleteRange");
+        let rpc = Rpc::of(Method::DeleteRange);
         let answer = self.call(rpc, request, send!(KvClient.delete_range)).await?;
         Ok(DeleteResponse::from_message(answer, &self.namespace))
     }
@@ -126,7 +127,7 @@ impl Client {
     /// [`Error::Refused`] if it is compacted already or in the future.
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         let request = pb::CompactionRequest { revision, physical: false };
-        self.call(Rpc::once("Compact"), request, send!(KvClient.compact)).await.map(drop)
+        self.call(Rpc::of(Method::Compact), request, send!(KvClient.compact)).await.map(drop)
     }
 }
 

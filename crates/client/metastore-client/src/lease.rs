@@ -7,6 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::Status;
@@ -102,7 +103,7 @@ impl Client {
         // seed is a clock, or whatever the program has set.
         let id = LeaseId((RandomState::new().hash_one(0) >> 1 | 1 << 62).cast_signed());
         let (rpc, request) =
-            (Rpc::repeatable("LeaseGrant"), pb::LeaseGrantRequest { ttl, id: id.0 });
+            (Rpc::repeatable(Method::LeaseGrant.name()), pb::LeaseGrantRequest { ttl, id: id.0 });
         match self.call(rpc, request, send!(LeaseClient.lease_grant)).await {
             // An earlier attempt has created it.
             Err(error) if error.reason() == Some(Reason::LeaseExists) => {
@@ -125,7 +126,7 @@ impl Client {
     /// [`Reason::LeaseNotFound`] if it has ended already.
     pub async fn revoke(&self, lease: LeaseId) -> Result<(), Error> {
         let request = pb::LeaseRevokeRequest { id: lease.0 };
-        let rpc = Rpc::repeatable("LeaseRevoke");
+        let rpc = Rpc::repeatable(Method::LeaseRevoke.name());
         self.call(rpc, request, send!(LeaseClient.lease_revoke)).await.map(drop)
     }
 
@@ -151,7 +152,7 @@ impl Client {
                 None => Err(Status::unavailable("the stream has ended")),
             }
         };
-        let answer = self.call(Rpc::repeatable("LeaseKeepAlive"), request, send).await?;
+        let answer = self.call(Rpc::of(Method::LeaseKeepAlive), request, send).await?;
         if answer.ttl <= 0 {
             return Err(Error::refused("etcdserver: requested lease not found"));
         }
@@ -173,7 +174,7 @@ impl Client {
     /// If it was refused, or no member answered.
     pub async fn lease_status(&self, lease: LeaseId) -> Result<Option<LeaseStatus>, Error> {
         let request = pb::LeaseTimeToLiveRequest { id: lease.0, keys: true };
-        let rpc = Rpc::repeatable("LeaseTimeToLive");
+        let rpc = Rpc::of(Method::LeaseTimeToLive);
         let answer = self.call(rpc, request, send!(LeaseClient.lease_time_to_live)).await?;
         let pb::LeaseTimeToLiveResponse { ttl, granted_ttl, keys, .. } = answer;
         let keys = keys.iter().filter_map(|key| self.namespace.leave(key)).collect();
@@ -194,7 +195,7 @@ impl Client {
     /// If it was refused, or no member answered.
     pub async fn leases(&self) -> Result<Vec<LeaseId>, Error> {
         let request = pb::LeaseLeasesRequest {};
-        let rpc = Rpc::repeatable("LeaseLeases");
+        let rpc = Rpc::of(Method::LeaseLeases);
         let answer = self.call(rpc, request, send!(LeaseClient.lease_leases)).await?;
         Ok(answer.leases.into_iter().map(|lease| LeaseId(lease.id)).collect())
     }

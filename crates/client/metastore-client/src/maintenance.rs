@@ -5,6 +5,7 @@
 
 mod snapshot;
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
@@ -157,7 +158,7 @@ impl Maintenance {
     /// If no member answered.
     pub async fn status(&self) -> Result<Status, Error> {
         let request = pb::StatusRequest {};
-        let rpc = Rpc::local("Status");
+        let rpc = Rpc::of(Method::Status);
         let answer = self.0.call(rpc, request, send!(MaintenanceClient.status)).await?;
         let header = answer.header.unwrap_or_default();
         Ok(Status {
@@ -186,7 +187,7 @@ impl Maintenance {
     /// # Errors
     /// If no member answered.
     pub async fn alarms(&self) -> Result<Vec<Alarm>, Error> {
-        let alarms = self.alarm(Rpc::repeatable("Alarm"), pb::AlarmRequest::default()).await?;
+        let alarms = self.alarm(Rpc::of(Method::Alarm), pb::AlarmRequest::default()).await?;
         Ok(alarms.into_iter().filter_map(Alarm::from_message).collect())
     }
 
@@ -211,7 +212,7 @@ impl Maintenance {
         let (action, member_id) = (AlarmAction::Deactivate.into(), alarm.member.0);
         let request = pb::AlarmRequest { action, member_id, alarm: kind.into() };
         // A second attempt could clear an alarm that was raised again.
-        self.alarm(Rpc::once("Alarm"), request).await.map(drop)
+        self.alarm(Rpc::once(Method::Alarm.name()), request).await.map(drop)
     }
 
     async fn alarm(
@@ -241,7 +242,7 @@ impl Maintenance {
     /// If no member answered, or without the permission.
     pub async fn defragment(&self) -> Result<(), Error> {
         let request = pb::DefragmentRequest {};
-        let rpc = Rpc::once("Defragment");
+        let rpc = Rpc::once(Method::Defragment.name());
         self.0.call(rpc, request, send!(MaintenanceClient.defragment)).await.map(drop)
     }
 
@@ -259,7 +260,7 @@ impl Maintenance {
     /// [`Reason::Compacted`] or [`Reason::FutureRevision`] if the member does not have this revision.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let request = pb::HashKvRequest { revision };
-        let rpc = Rpc::local("HashKV");
+        let rpc = Rpc::of(Method::HashKV);
         let answer = self.0.call(rpc, request, send!(MaintenanceClient.hash_kv)).await?;
         let pb::HashKvResponse { header, hash, compact_revision, hash_revision } = answer;
         // Servers before 3.6 do not send it.
@@ -288,7 +289,7 @@ impl Maintenance {
             Downgrade::Cancel => DowngradeAction::Cancel,
         };
         let request = pb::DowngradeRequest { action: action.into(), version: version.to_owned() };
-        let rpc = Rpc::once("Downgrade");
+        let rpc = Rpc::of(Method::Downgrade);
         Ok(self.0.call(rpc, request, send!(MaintenanceClient.downgrade)).await?.version)
     }
 
@@ -310,7 +311,7 @@ impl Maintenance {
         loop {
             let request = pb::MoveLeaderRequest { target_id: to.0 };
             attempts_left -= 1;
-            let rpc = Rpc::once("MoveLeader");
+            let rpc = Rpc::of(Method::MoveLeader);
             match self.0.call(rpc, request, send!(MaintenanceClient.move_leader)).await {
                 Err(Error::Refused { reason: Reason::NotLeader, .. }) if attempts_left > 0 => {}
                 result => return result.map(drop),

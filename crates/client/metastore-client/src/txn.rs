@@ -1,5 +1,6 @@
 //! Transactions: compare keys, then execute one of two lists of requests, all of it in one revision.
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
@@ -384,12 +385,12 @@ impl Client {
         if txn.only_reads() {
             return self.repeatable_txn(txn).await;
         }
-        self.send_txn(Rpc::once("Txn"), txn).await
+        self.send_txn(Rpc::of(Method::Txn), txn).await
     }
 
     /// Executes a transaction that changes nothing if it is executed again.
     pub(crate) async fn repeatable_txn(&self, txn: Txn) -> Result<TxnResponse, Error> {
-        self.send_txn(Rpc::repeatable("Txn"), txn).await
+        self.send_txn(Rpc::repeatable(Method::Txn.name()), txn).await
     }
 
     async fn send_txn(&self, rpc: Rpc, txn: Txn) -> Result<TxnResponse, Error> {

@@ -87,7 +87,9 @@ pub mod grpc {
     }
 }
 
+#[doc(hidden)]
+pub mod calls;
 pub mod server;
 
-/// The encoded `FileDescriptorSet` of all messages, for programs that use reflection.
+/// The encoded `FileDescriptorSet` of etcd's messages, for programs that use reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");

@@ -13,6 +13,8 @@
 //! Work that would block a connection thread runs in a [`Pool`]. [`memory`] and [`open_files`] know what the process may use.
 //! The callers reject and pause; this crate tells them when.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod connections;
 pub mod holds;
 pub mod memory;

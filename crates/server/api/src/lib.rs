@@ -29,6 +29,8 @@
 //! | `accounting` | what each client has requested |
 //! | [`limits`] | the memory and the size of requests, and the queue of logins |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod access;
 mod accounting;
 pub mod audit;
@@ -75,7 +77,7 @@ pub use error::{EtcdError, Result};
 pub use tenancy::keyspace_settings::PortCheck;
 
 use admission::{Admission, Budget, Pool};
-use member::handle::{CurrentConfig, Header, MemberHandle};
+use member::handle::{AppliedCommand, CurrentConfig, Header, MemberHandle};
 use member::maintenance::revision_times::RevisionTimes;
 use telemetry::metrics::METRICS;
 
@@ -86,7 +88,7 @@ use access::identity::TokenRenewals;
 use access::jwt::JwtTokens;
 use access::passwords::Passwords;
 use access::permissions::{OverQuota, RequiresPermission as _};
-use access::store::{ApplyMemory, AuthorizedStore, WriteReply};
+use access::store::{ApplyMemory, AuthorizedStore};
 use accounting::{Accounts, LeaseOwners};
 use audit::log::{AuditError, AuditLog};
 use calls::keyspace::open_watches::OpenWatches;
@@ -278,8 +280,8 @@ impl KeyspaceApi {
     }
 
     /// Whether clients must not see the data, because it differs from that of the other members.
-    pub fn is_fenced(&self) -> bool {
-        self.store.is_fenced()
+    pub fn has_wrong_data(&self) -> bool {
+        self.store.has_wrong_data()
     }
 
     pub fn is_auth_enabled(&self) -> bool {
@@ -388,10 +390,11 @@ impl KeyspaceApi {
             true => self.reserve_for_applier(&operation).await?,
             false => None,
         };
-        let WriteReply { reply, unread } = match self.shared.audit {
+        let AppliedCommand { header, result, unread, .. } = match self.shared.audit {
             None => self.store.propose(operation, caller, memory).await?,
             Some(_) => Box::pin(self.propose_audited(caller, operation, memory)).await?,
         };
+        let reply = Reply { header, outcome: result };
         match unread {
             None => Ok(PartialReply { reply, unread: Unread::of_write(None) }),
             Some(unread) => self.read_response_values(caller, reply, *unread).await,
@@ -403,15 +406,14 @@ impl KeyspaceApi {
         caller: &Caller,
         operation: Authorized<Operation>,
         memory: ApplyMemory,
-    ) -> Result<WriteReply> {
+    ) -> Result<AppliedCommand<Outcome>> {
         let (action, principal) = (operation.request().action(), operation.principal().clone());
         let mut record = self.begin_audit(caller, Some(principal), action);
         let written = self.store.propose(operation, caller, memory).await;
-        let reply = written.as_ref().map(|written| &written.reply);
-        if let Ok(Reply { outcome: Outcome::Txn(txn), .. }) = reply {
+        if let Ok(AppliedCommand { result: Outcome::Txn(txn), .. }) = &written {
             record.set_succeeded(txn.succeeded);
         }
-        record.end(reply.map(|reply| reply.header.revision).map_err(|error| *error));
+        record.end(written.as_ref().map(|it| it.header.revision).map_err(|error| *error));
         written
     }
 }

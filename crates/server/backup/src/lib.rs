@@ -22,6 +22,8 @@
 //!
 //! Flags, output and exit codes are those of `etcdutl`, and the program can be called by this name. Files may come from etcd 3.4 to 3.7 or from MetaStore.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod archive;
 mod arguments;
 mod etcdutl_log;
@@ -161,6 +163,7 @@ Flags of restore and import:
   --name                          Name of the member (default \"default\")
   --initial-cluster               All members, as name=url (default NAME=PEER_URLS)
   --initial-cluster-token         Text that makes the ids of the cluster unique (default \"etcd-cluster\")
+  --initial-cluster-token-file    A file with that text
   --initial-advertise-peer-urls   URLs of this member for other members (default http://localhost:2380)
   --engine                        memory or rocksdb (default memory, or rocksdb if the quota or the data exceeds the memory)
   --max-memory-bytes              The memory limit of the member (default that of this container or machine)

@@ -20,10 +20,11 @@ use futures_util::poll;
 use futures_util::stream::try_unfold;
 use http::request::Parts;
 use http::{HeaderMap, Request, Response, header};
+use metastore_proto::calls::{Method, Property};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::grpc::health::v1 as health_pb;
 use prost::Message;
-use telemetry::metrics::{CallMetrics, METRICS};
+use telemetry::metrics::METRICS;
 use telemetry::shutdown::Shutdown;
 use telemetry::supervised;
 use tokio::time::{Instant, timeout_at};
@@ -35,7 +36,6 @@ use body::{GrpcBody, frame};
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use messages::{MessageReader, RpcKind};
-use regions::METHODS_WITHOUT_QUORUM;
 pub use request_body::RequestBody;
 use shutdown_stream::ShutdownStream;
 use stream_end::{LeaderLoss, StreamEnd};
@@ -118,13 +118,6 @@ struct Call<'a> {
     needs_leader: bool,
 }
 
-/// The methods that a learner serves. `Range` must be serializable: a learner cannot confirm that its data is the newest.
-const LEARNER_METHODS: [&str; 3] = [
-    "/etcdserverpb.KV/Range",
-    "/etcdserverpb.Maintenance/Status",
-    "/etcdserverpb.Maintenance/Snapshot",
-];
-
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<GrpcBody, Status>> + Send>>;
 
 /// Decodes a request, and begins to handle it.
@@ -184,10 +177,10 @@ impl Services {
         let tenant = self.cluster.route_to_tenant(&mut caller);
         let api = tenant.map(|tenant| tenant.map_or_else(|| Arc::clone(&self.default), Arc::new));
         let memory = caller.memory().clone();
-        let metrics = METRICS.call(head.uri.path());
+        let method = Method::of_path(head.uri.path());
         let begun = match api {
-            Ok(api) => self.begin(api, &head, body, caller, metrics),
-            Err(_) => Ok(self.begin_when_known(head.clone(), body, caller, metrics)),
+            Ok(api) => self.begin(api, &head, body, caller, method),
+            Err(_) => Ok(self.begin_when_known(head.clone(), body, caller, method)),
         };
         let answer = match begun {
             Ok(answer) => answer,
@@ -208,7 +201,7 @@ impl Services {
             let mut response = match answered {
                 Ok(mut body) => {
                     body.charge_stream(&memory);
-                    body.count_in(metrics);
+                    body.count_in(method.map(|method| METRICS.call(method)));
                     respond(body)
                 }
                 Err(status) => status::response(&status),
@@ -232,12 +225,12 @@ impl Services {
         head: Parts,
         body: RequestBody,
         mut caller: Caller,
-        metrics: Option<&'static CallMetrics>,
+        method: Option<Method>,
     ) -> ResponseFuture {
         let services = self.clone();
         Box::pin(async move {
             let api = services.cluster.route_when_known(&mut caller).await?;
-            services.begin(Arc::new(api), &head, body, caller, metrics)?.await
+            services.begin(Arc::new(api), &head, body, caller, method)?.await
         })
     }
 
@@ -248,60 +241,62 @@ impl Services {
         head: &Parts,
         body: RequestBody,
         caller: Caller,
-        metrics: Option<&'static CallMetrics>,
+        method: Option<Method>,
     ) -> Result<ResponseFuture, Status> {
         let path = head.uri.path();
+        let has = |property| method.is_some_and(|method| method.has(property));
         if self.cluster.default_keyspace().is_learner()
-            && !LEARNER_METHODS.contains(&path)
-            && !METHODS_WITHOUT_QUORUM.contains(&path)
+            && !has(Property::OnLearner)
+            && !has(Property::WithoutQuorum)
         {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         let needs_leader = self.check_metadata(&head.headers)?;
         let name = path.strip_prefix('/').and_then(|name| name.rsplit_once('/'));
-        let Some((service, method)) = name else {
+        let Some((service, name)) = name else {
             return Err(Status::unimplemented(format!("malformed method name: \"{path}\"")));
         };
         let accepts_gzip = headers::accepts_gzip(&head.headers);
         let bytes_max = self.request_bytes_max();
-        let reservation = caller.memory().take_with(MemoryPriority::of_path(path))?;
+        let reservation = caller.memory().take_with(MemoryPriority::of(method))?;
+        let metrics = method.map(|method| METRICS.call(method));
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation, metrics);
         let call = Call { services: self, api, caller, messages, needs_leader };
         match service {
-            "etcdserverpb.KV" => call.kv(method),
-            "etcdserverpb.Watch" => call.watch(method),
-            "etcdserverpb.Lease" => call.lease(method),
-            "etcdserverpb.Cluster" => call.cluster(method),
-            "etcdserverpb.Maintenance" => call.maintenance(method),
-            "etcdserverpb.Auth" => call.auth(method),
-            "grpc.health.v1.Health" => call.health(method),
-            "v3lockpb.Lock" => call.lock(method),
-            "v3electionpb.Election" => call.election(method),
-            "metastore.v1.Batch" => call.batch(method),
-            "metastore.v1.Clients" => call.clients(method),
-            "metastore.v1.Keyspaces" => call.keyspaces(method),
-            "metastore.v1.Regions" => call.regions(method),
-            "metastore.v1.Repairs" => call.repairs(method),
-            "metastore.v1.Upgrade" => call.upgrade(method),
+            "etcdserverpb.KV" => call.kv(name),
+            "etcdserverpb.Watch" => call.watch(name),
+            "etcdserverpb.Lease" => call.lease(name),
+            "etcdserverpb.Cluster" => call.cluster(name),
+            "etcdserverpb.Maintenance" => call.maintenance(name),
+            "etcdserverpb.Auth" => call.auth(name),
+            "grpc.health.v1.Health" => call.health(name),
+            "v3lockpb.Lock" => call.lock(name),
+            "v3electionpb.Election" => call.election(name),
+            "metastore.v1.Batch" => call.batch(name),
+            "metastore.v1.Clients" => call.clients(name),
+            "metastore.v1.Keyspaces" => call.keyspaces(name),
+            "metastore.v1.Regions" => call.regions(name),
+            "metastore.v1.Repairs" => call.repairs(name),
+            "metastore.v1.Upgrade" => call.upgrade(name),
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
-        .map(|answer| self.after_start(path, answer))
+        .zip(method)
+        .map(|(answer, method)| self.after_start(method, answer))
         .ok_or_else(|| {
-            Status::unimplemented(format!("unknown method {method} for service {service}"))
+            Status::unimplemented(format!("unknown method {name} for service {service}"))
         })
     }
 
     /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
-    fn after_start(&self, path: &str, answer: ResponseFuture) -> ResponseFuture {
-        if self.cluster.default_keyspace().is_ready() || METHODS_WITHOUT_QUORUM.contains(&path) {
+    fn after_start(&self, method: Method, answer: ResponseFuture) -> ResponseFuture {
+        if self.cluster.default_keyspace().is_ready() || method.has(Property::WithoutQuorum) {
             return answer;
         }
-        let (api, is_for_learners) =
-            (Arc::clone(self.cluster.default_keyspace()), LEARNER_METHODS.contains(&path));
+        let api = Arc::clone(self.cluster.default_keyspace());
         Box::pin(async move {
             api.until_ready_or_fenced().await?;
             // A member that joins finds out only now that it has no vote.
-            if api.is_learner() && !is_for_learners {
+            if api.is_learner() && !method.has(Property::OnLearner) {
                 return Err(EtcdError::NotSupportedForLearner.into());
             }
             answer.await

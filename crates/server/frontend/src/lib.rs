@@ -8,6 +8,8 @@
 //! The JSON gateway and the REST API convert their requests to gRPC messages, so all three share one path. This crate decides
 //! nothing about a request.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod listen;
 
 pub mod http;

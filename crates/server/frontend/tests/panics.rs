@@ -1,6 +1,8 @@
 //! A request that panics: its client gets an error, and what the member writes about it contains no secret. The log is that of the
 //! process, so that this file holds one test.
 
+#![allow(clippy::disallowed_methods, reason = "tests have threads of their own")]
+
 use std::path::Path;
 
 use api::limits::memory_budget::MemoryBudget;

@@ -468,7 +468,7 @@ impl Core {
                 }
                 ConsensusOutput::Send { to, lane, message } => peers.send(to, lane, message),
                 ConsensusOutput::SendSnapshot { to, entry, message } => {
-                    if status.is_fenced.load(Ordering::Acquire) {
+                    if status.has_wrong_data.load(Ordering::Acquire) {
                         // The transfer fails without its data: a second copy of wrong data could be the majority.
                         peers.drop_snapshot();
                     }

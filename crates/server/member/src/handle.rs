@@ -68,14 +68,23 @@ impl Header {
 
 /// A command that this member has applied.
 #[derive(Debug)]
-pub struct AppliedCommand {
+pub struct AppliedCommand<R = CommandResult> {
     /// With the revision of the store right after the command.
     pub header: Header,
     /// Its outcome, or why it was refused.
-    pub result: CommandResult,
+    pub result: R,
     /// The values that must be read into `result` before a client gets it.
     pub unread: Option<Box<UnreadValues>>,
     pub times: Option<CommandTimes>,
+}
+
+impl<T, E> AppliedCommand<Result<T, E>> {
+    /// # Errors
+    /// The command was refused.
+    pub fn accepted(self) -> Result<AppliedCommand<T>, E> {
+        let AppliedCommand { header, result, unread, times } = self;
+        Ok(AppliedCommand { header, result: result?, unread, times })
+    }
 }
 
 /// Who proposes a command.
@@ -341,13 +350,13 @@ impl MemberHandle {
     }
 
     /// Refuses all requests of clients for the data. Returns `false` if it already did.
-    pub fn fence(&self) -> bool {
-        !self.status.is_fenced.swap(true, Ordering::AcqRel)
+    pub fn hide_data(&self) -> bool {
+        !self.status.has_wrong_data.swap(true, Ordering::AcqRel)
     }
 
     /// Serves the data again. Returns `false` if it already did.
-    pub(crate) fn lift_fence(&self) -> bool {
-        self.status.is_fenced.swap(false, Ordering::AcqRel)
+    pub(crate) fn show_data(&self) -> bool {
+        self.status.has_wrong_data.swap(false, Ordering::AcqRel)
     }
 
     /// Whether the core thread has ended.
@@ -499,8 +508,8 @@ impl MemberInfo {
     }
 
     /// Whether clients must not see the data, because it differs from that of the other members.
-    pub fn is_fenced(&self) -> bool {
-        self.status.is_fenced.load(Ordering::Acquire)
+    pub fn has_wrong_data(&self) -> bool {
+        self.status.has_wrong_data.load(Ordering::Acquire)
     }
 
     /// Whether this member is the leader.
@@ -511,7 +520,7 @@ impl MemberInfo {
     /// False while this member needs a repair, waits for a person or installs a snapshot: its data may be old or wrong.
     pub fn has_sound_data(&self) -> bool {
         let repair = self.status.repair.borrow();
-        !self.is_fenced()
+        !self.has_wrong_data()
             && repair.cause.is_none()
             && repair.wait.is_none()
             && !self.reader.is_unloaded()

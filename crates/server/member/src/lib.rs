@@ -16,6 +16,8 @@
 //! | [`requests`] | the queues between the requests and the two machines |
 //! | [`capacity`] | how much data fits into the memory |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod applier;
 pub mod capacity;
 mod catch_up_meter;

@@ -75,7 +75,7 @@ pub struct SharedStatus {
     /// On a standby: the data has every write from before this time of the [`coarse_clock`], in milliseconds. 0 if that is unknown.
     current_at_ms: AtomicU64,
     /// The data differs from that of the other members: clients must not see it.
-    pub is_fenced: AtomicBool,
+    pub has_wrong_data: AtomicBool,
     /// Sends each time that all data has been replaced by that of another member.
     pub(crate) installations: watch::Sender<()>,
     /// What is wrong with the files of the present engine.
@@ -87,7 +87,7 @@ pub struct SharedStatus {
     /// What is wrong with this member, as its consensus knows it.
     pub repair: watch::Sender<RepairStatus>,
     /// [`RepairStatus::is_fenced`], which each request reads.
-    pub(crate) awaits_admission: AtomicBool,
+    pub(crate) is_fenced: AtomicBool,
     /// Sends after each change of the repairs that the cluster has recorded.
     pub(crate) recorded_repairs: watch::Sender<()>,
     pub(crate) committed_at_start: AtomicU64,

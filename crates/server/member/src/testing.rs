@@ -8,6 +8,8 @@
 //! it lets linearizable reads time out after [`TestMember::lose_leader`], which cannot happen to the
 //! only voter of a cluster.
 
+#![allow(clippy::disallowed_methods, reason = "tests have threads of their own")]
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

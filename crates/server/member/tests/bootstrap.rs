@@ -11,6 +11,8 @@
 //! The tests call [`Startup::run`] in this process. The tests in `crash` kill the real process at
 //! these steps, and those in `storage` simulate power failures at each call of [`storage::log_start`].
 
+#![allow(clippy::disallowed_methods, reason = "tests have threads of their own")]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

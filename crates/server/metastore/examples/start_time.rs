@@ -1,5 +1,7 @@
 //! Measures what a temporary member adds to a test: its start, the first write of a new client, and its drop.
 
+#![allow(clippy::disallowed_methods, reason = "this program has threads of its own")]
+
 use std::io::{Write as _, stdout};
 use std::time::Instant;
 

@@ -2,6 +2,8 @@
 //!
 //! A real service would run one member on each of three machines, with `https://` URLs instead of socket files.
 
+#![allow(clippy::disallowed_methods, reason = "this program has threads of its own")]
+
 use std::io::{Write as _, stdout};
 use std::path::Path;
 

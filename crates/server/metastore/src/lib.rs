@@ -13,6 +13,8 @@
 //! A [`Member`] takes the flags of the binary, and runs on threads of its own. The process stays yours: the library installs no signal
 //! handler, logger, allocator or panic hook. `docs/library.md` has the details.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 // Only the binary and its tests use these two. They are no part of the API.
 #[cfg(feature = "cli")]
 #[doc(hidden)]

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use backup::offline;
-use free_pages::Allocator;
+use c_runtime::allocator::Allocator;
 use metastore::cli::{self, Outcome};
 use metastore::process;
 use telemetry::allocations::CountingAllocator;
@@ -14,7 +14,7 @@ use telemetry::allocations::CountingAllocator;
 static ALLOCATOR: CountingAllocator<Allocator> = CountingAllocator(Allocator);
 
 fn main() -> ExitCode {
-    static_link::adapt_to_host();
+    c_runtime::adapt_to_host();
     conventions::signals::install_defaults();
     let (program, loaded) = match cli::from_process() {
         Outcome::Start(program, loaded) => (program, loaded),

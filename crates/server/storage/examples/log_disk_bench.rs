@@ -7,6 +7,8 @@
 //! The folder must be on the disk that is measured; the default is the current folder. Run it
 //! twice, on an idle machine.
 
+#![allow(clippy::disallowed_methods, reason = "this program has threads of its own")]
+
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};

@@ -21,6 +21,8 @@
 //! checkpoints. All functions are synchronous; the log disk has threads of its own. If the operator has
 //! configured a key, [`encryption`] encrypts the log, the snapshots, the files of RocksDB and the backups of the archive.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod archive;
 pub mod data_dir;
 pub mod encryption;

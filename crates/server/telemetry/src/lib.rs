@@ -21,6 +21,8 @@
 //! Each output is a layer with a filter of its own, so that a layer for traces can be added beside
 //! them. [`set_levels`] replaces the filters while the process runs.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 pub mod allocations;
 pub mod cpu_profile;
 pub mod flight;

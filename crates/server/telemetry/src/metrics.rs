@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use foldhash::HashMap;
+use metastore_proto::calls::Method;
 use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::MetricFamily;
 use prometheus::{
@@ -57,7 +57,7 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
 metrics! {
     pub struct Metrics {
         registry: Registry = with(|new| new.0.clone()),
-        calls: HashMap<String, CallMetrics> = with(|_| HashMap::default()),
+        calls: Vec<CallMetrics> = with(|_| Vec::new()),
         pub received_bytes: Buffered<IntCounter> = buffered_counter("etcd_network_client_grpc_received_bytes_total",
             "Bytes of the messages that clients have sent."),
         pub sent_bytes: Buffered<IntCounter> = buffered_counter("etcd_network_client_grpc_sent_bytes_total",
@@ -143,11 +143,6 @@ impl Metrics {
         self.refused.with_label_values(&[limit]).inc();
     }
 
-    /// Whether the path is that of a gRPC method.
-    pub fn is_call(&self, path: &str) -> bool {
-        self.calls.contains_key(path)
-    }
-
     /// A scheduled backup was written and checked, or has failed. The kind is `full` or `increment`.
     pub fn backup(&self, kind: &str, is_written: bool) {
         let result = if is_written { "written" } else { "failed" };
@@ -162,18 +157,19 @@ impl Metrics {
     /// The calls that were started: those with one answer, or those with a stream of them.
     pub fn calls_started(&self, has_one_answer: bool) -> u64 {
         buffered::flush();
-        let calls = self.calls.values().filter(|call| call.has_one_answer == has_one_answer);
+        let calls = self.calls.iter().filter(|call| call.has_one_answer == has_one_answer);
         calls.map(|call| call.started.flushed()).sum()
     }
 
-    /// Counts the start of a call. `None` if the path is not that of a gRPC method; for JSON and REST see [`inner_calls`].
-    pub fn call_started(&self, path: &str) -> Option<&CallMetrics> {
-        self.call(path).inspect(|call| call.started.inc())
+    /// Counts the start of a call. For JSON and REST see [`inner_calls`].
+    pub fn call_started(&self, method: Method) -> &CallMetrics {
+        let call = self.call(method);
+        call.started.inc();
+        call
     }
 
-    /// The metrics of the gRPC method with this path.
-    pub fn call(&self, path: &str) -> Option<&CallMetrics> {
-        self.calls.get(path)
+    pub fn call(&self, method: Method) -> &CallMetrics {
+        &self.calls[method as usize]
     }
 
     /// A write to the log is durable. Its sync took no time if syncs are off.

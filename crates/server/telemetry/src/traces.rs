@@ -20,6 +20,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use config::{METASTORE_VERSION, TraceSettings};
 use metastore_dial::Connector;
+use metastore_proto::calls::Method;
 use opentelemetry::trace::{
     Span as _, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt as _, TraceFlags,
     TraceState, Tracer as _, TracerProvider as _,
@@ -37,7 +38,6 @@ use thread_group::task;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 
-use super::metrics::METRICS;
 use super::stages::{CommandTimes, StageTime};
 use super::trace_context::TraceContext;
 use crate::supervised;
@@ -163,9 +163,7 @@ pub fn begin(parent: Option<TraceContext>, path: &str, begun: Instant) -> Option
         None => fastrand::u32(..1_000_000) < tracer.rate_per_million,
     };
     let tracer = TRACER.with(|it| Some(Arc::clone(&it.get().filter(is_sampled)?.tracer)))?;
-    if !METRICS.is_call(path) {
-        return None;
-    }
+    Method::of_path(path)?;
     let clock = Clock::new();
     let path = path.trim_start_matches('/');
     let (service, method) = path.split_once('/').unwrap_or((path, ""));

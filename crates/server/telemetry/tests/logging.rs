@@ -1,5 +1,7 @@
 //! The log of a process: one for all, so that this file holds one test.
 
+#![allow(clippy::disallowed_methods, reason = "tests have threads of their own")]
+
 use config::{Config, LogLevel, Program};
 use serde_json::Value;
 use telemetry::TelemetryError;

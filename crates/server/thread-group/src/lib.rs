@@ -10,6 +10,8 @@
 //!
 //! [`task`] starts tasks on these runtimes.
 
+#![allow(clippy::disallowed_methods, reason = "this crate starts the threads for the others")]
+
 pub mod task;
 
 use std::any::Any;

@@ -13,6 +13,8 @@
 //!
 //! [`metastore_certificates`] does the first step, and reads the keys.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have threads of their own"))]
+
 mod accepted;
 mod address;
 pub mod changed_files;

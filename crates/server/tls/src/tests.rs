@@ -94,6 +94,7 @@ async fn a_certificate_names_a_user_only_if_the_flag_says_so() {
 }
 
 #[tokio::test]
+#[expect(clippy::too_many_lines, reason = "it is a table of cases")]
 async fn certificates_are_refused_with_the_reason() {
     let folder = Folder::new();
     let authority = Authority::new(folder.0.path(), "ca");

@@ -22,9 +22,6 @@ pub use table::Table;
 /// each member.
 pub const DATA_MEMORY_PERCENT: u64 = 60;
 
-/// These gRPC methods wait on purpose, so their time is no latency.
-pub const WAITING_METHODS: [&str; 3] = ["Lock", "Campaign", "ClientList"];
-
 /// Parses a boolean as Go's `strconv.ParseBool` does.
 pub fn parse_bool(text: &str) -> Option<bool> {
     match text {

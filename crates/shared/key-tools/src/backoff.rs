@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::store::Store;
+use crate::store::{Refusal, Store};
 
 /// The pauses double, and add up to about a minute.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -18,7 +18,7 @@ pub struct Backoff {
 impl Backoff {
     /// Returns the error, unless the request should be sent again.
     pub async fn pause<S: Store>(&mut self, error: S::Error) -> Result<(), S::Error> {
-        if self.pauses == PAUSES_MAX || !S::message(&error).contains("too many requests") {
+        if self.pauses == PAUSES_MAX || S::refusal(&error) != Some(Refusal::TooManyRequests) {
             return Err(error);
         }
         let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.pauses));

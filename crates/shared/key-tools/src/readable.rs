@@ -4,7 +4,7 @@ use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb as pb;
 
 use crate::backoff::admitted;
-use crate::store::{Selection, Store};
+use crate::store::{Refusal, Selection, Store};
 use crate::who_can;
 
 /// At least one range of keys. They are in ascending order, and do not overlap.
@@ -24,7 +24,7 @@ impl Readable {
     ) -> Result<Readable, S::Error> {
         let denial = match count(store, &keys, 0).await {
             Ok(_) => return Ok(keys.into()),
-            Err(error) if S::message(&error).contains("permission denied") => error,
+            Err(error) if S::refusal(&error) == Some(Refusal::PermissionDenied) => error,
             Err(error) => return Err(error),
         };
         let mut parts = who_can::readable(&permissions.await, &keys).into_iter();

@@ -8,8 +8,8 @@ use metastore_proto::mvccpb::KeyValue;
 pub trait Store: Sync {
     type Error: Send;
 
-    /// Contains etcd's text for the error.
-    fn message(error: &Self::Error) -> &str;
+    /// `None` for any other error.
+    fn refusal(error: &Self::Error) -> Option<Refusal>;
 
     fn range(
         &self,
@@ -32,6 +32,17 @@ pub trait Store: Sync {
     ) -> impl Future<Output = Result<bool, Self::Error>> + Send;
 
     fn has_lease(&self, id: i64) -> impl Future<Output = Result<bool, Self::Error>> + Send;
+}
+
+/// The errors that this crate handles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Compacted,
+    LeaseNotFound,
+    PermissionDenied,
+    /// The request has too many bytes or operations.
+    TooLarge,
+    TooManyRequests,
 }
 
 /// Keys in ascending order.
@@ -75,5 +86,5 @@ pub async fn newest_revision<S: Store>(store: &S, keys: &Selection) -> Result<i6
 }
 
 pub fn is_compacted<S: Store>(error: &S::Error) -> bool {
-    S::message(error).contains("required revision has been compacted")
+    S::refusal(error) == Some(Refusal::Compacted)
 }

@@ -17,7 +17,7 @@ use metastore_proto::mvccpb::{Event, KeyValue};
 use crate::changes::{Change, Search};
 use crate::history::{self, revision};
 use crate::restore::{Counts, Restore};
-use crate::store::{Listed, Selection, Store};
+use crate::store::{Listed, Refusal, Selection, Store};
 use crate::writes::{Order, Outcome, Rejection, Write};
 
 /// Lower than that of a real server, so that transactions are split.
@@ -133,8 +133,14 @@ impl Model {
 impl Store for Model {
     type Error = String;
 
-    fn message(error: &String) -> &str {
-        error
+    fn refusal(error: &String) -> Option<Refusal> {
+        match error.as_str() {
+            "required revision has been compacted" => Some(Refusal::Compacted),
+            "too many requests per second" => Some(Refusal::TooManyRequests),
+            "too many operations in txn request" => Some(Refusal::TooLarge),
+            "requested lease not found" => Some(Refusal::LeaseNotFound),
+            _ => None,
+        }
     }
 
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, String> {

@@ -12,7 +12,7 @@ use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, Targe
 use metastore_proto::etcdserverpb::request_op::Request;
 
 use crate::backoff::admitted;
-use crate::store::Store;
+use crate::store::{Refusal, Store};
 
 /// Writes of a transaction, and their bytes: both are below the limits of a server without flags.
 pub const BATCH_WRITES_MAX: usize = 100;
@@ -120,9 +120,11 @@ async fn write_batch<S: Store>(store: &S, batch: &[Write]) -> (Outcome, Result<(
                 continue;
             }
             Ok(false) => Rejection::Guard,
-            Err(error) => match Rejection::of(S::message(&error)) {
-                Some(rejection) => rejection,
-                None => return (outcome, Err(error)),
+            Err(error) => match S::refusal(&error) {
+                Some(Refusal::LeaseNotFound) => Rejection::LeaseEnded,
+                Some(Refusal::TooLarge) => Rejection::TooLarge,
+                // A smaller transaction would meet it too.
+                _ => return (outcome, Err(error)),
             },
         };
         match part.split_at(part.len() / 2) {
@@ -131,17 +133,6 @@ async fn write_batch<S: Store>(store: &S, batch: &[Write]) -> (Outcome, Result<(
         }
     }
     (outcome, Ok(()))
-}
-
-impl Rejection {
-    /// `None` for an error that a smaller transaction would meet too.
-    fn of(message: &str) -> Option<Rejection> {
-        let limits = ["too many operations", "request is too large", "message larger than max"];
-        match message.contains("requested lease not found") {
-            true => Some(Rejection::LeaseEnded),
-            false => limits.iter().any(|it| message.contains(it)).then_some(Rejection::TooLarge),
-        }
-    }
 }
 
 impl Write {

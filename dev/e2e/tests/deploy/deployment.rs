@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::until;
+use metastore_proto::calls::{Method, Property};
 use testkit::finished::run;
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
@@ -77,7 +78,7 @@ fn each_alert_has_a_test_and_a_page() {
 }
 
 #[test]
-fn rules_and_dashboard_use_metrics_that_members_have() {
+fn rules_dashboard_diagnosis_commands_and_console_use_metrics_that_members_have() {
     // Some metrics appear when there is something to count: other members, a refusal, a tenant with an alarm, backups and certificates.
     let folder = tempfile::tempdir().expect("make a folder");
     let store = format!("--backup-store={}", folder.path().display());
@@ -104,6 +105,40 @@ fn rules_and_dashboard_use_metrics_that_members_have() {
         let missing: Vec<&str> = names.into_iter().filter(|name| !has(name)).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
+
+    let readers = ["crates/shared/key-tools/src", "crates/cli", "crates/server/console/src"];
+    let texts: String = readers.iter().map(|it| texts_in_code(&checkout().join(it))).collect();
+    let names = metric_names(&texts);
+    assert!(names.len() > 40, "{names:?}");
+
+    let missing: Vec<&str> = names.into_iter().filter(|name| !has(name)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+/// What stands between quotes in the Rust files below this path, without their tests.
+fn texts_in_code(path: &Path) -> String {
+    if path.file_stem().is_some_and(|name| name == "tests") {
+        return String::new();
+    }
+    if let Ok(entries) = std::fs::read_dir(path) {
+        return entries.map(|entry| texts_in_code(&entry.expect("a file").path())).collect();
+    }
+    if path.extension().is_none_or(|ending| ending != "rs") {
+        return String::new();
+    }
+
+    let source = std::fs::read_to_string(path).expect("read a source");
+    let lines = source.lines().take_while(|line| !["#[test]", "mod tests {"].contains(line));
+    let texts = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
+    texts.flat_map(|text| [text, "\n"]).collect()
+}
+
+#[test]
+fn the_alert_on_slow_requests_leaves_out_the_methods_that_wait() {
+    let waiting: Vec<_> = Method::with(Property::Waits).map(Method::name).collect();
+    let filter = format!("grpc_method!~\"{}\"", waiting.join("|"));
+
+    assert!(read("deploy/prometheus/alerts.yaml").contains(&filter), "it lacks {filter}");
 }
 
 fn metric_names(text: &str) -> BTreeSet<&str> {

@@ -3,6 +3,7 @@
 use key_tools::readable::Readable;
 use key_tools::store::Selection;
 use metastore_certificates::{names, pem};
+use metastore_client::Reason;
 use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb as pb;
 
@@ -15,7 +16,7 @@ impl Context {
     pub async fn readable(&self, cluster: &Cluster, keys: Selection) -> Result<Readable, Failure> {
         let permissions = async { self.own_permissions(cluster).await.unwrap_or_default() };
         let readable = Readable::find(cluster, keys, permissions).await.map_err(|failure| {
-            match failure.message().ends_with("permission denied") {
+            match failure.is(Reason::PermissionDenied) {
                 true => failure.advise("Name a prefix that this user may read."),
                 false => failure,
             }

@@ -1,6 +1,7 @@
 //! The calls of `metastore.v1.Regions`.
 
 use metastore_client::Rpc;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
@@ -34,8 +35,8 @@ impl Cluster {
         &self,
         request: pb::MemberAddRequest,
     ) -> Result<pb::MemberAddResponse, Failure> {
-        let path = "/metastore.v1.Regions/StandbyAdd";
-        self.call_path(Rpc::once("StandbyAdd"), path, request.encode_to_vec())
+        let method = Method::StandbyAdd;
+        self.call_path(Rpc::of(method), method.path(), request.encode_to_vec())
             .await
             .map_err(explain)
     }
@@ -44,8 +45,8 @@ impl Cluster {
         &self,
         request: pb::MemberAddRequest,
     ) -> Result<pb::MemberAddResponse, Failure> {
-        let path = "/metastore.v1.Regions/PlaceAdd";
-        self.call_path(Rpc::once("PlaceAdd"), path, request.encode_to_vec()).await
+        let method = Method::PlaceAdd;
+        self.call_path(Rpc::of(method), method.path(), request.encode_to_vec()).await
     }
 
     pub async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
@@ -75,13 +76,13 @@ impl Cluster {
             let response = RegionsClient::new(channel).recover(request).await;
             Ok(Response::new(response.map(Response::into_inner)))
         };
-        let first = self.open(Rpc::local("Recover"), request.clone(), send).await?;
+        let first = self.open(Rpc::of(Method::Recover), request.clone(), send).await?;
         let error = first.as_ref().err().map(Status::message);
         let credentials = self.fallback(request.credentials.clone(), error);
         if credentials.is_none() {
             return Ok(first);
         }
-        self.open(Rpc::local("Recover"), own_pb::RecoverRequest { credentials, ..request }, send)
+        self.open(Rpc::of(Method::Recover), own_pb::RecoverRequest { credentials, ..request }, send)
             .await
     }
 
@@ -108,7 +109,7 @@ impl Cluster {
 }
 
 fn explain(failure: Failure) -> Failure {
-    match failure.message().contains("unknown service") {
+    match failure.is_unknown_call() {
         true => failure.advise("This member is etcd, or a MetaStore without regions."),
         false => failure,
     }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use key_tools::backoff::Backoff;
-use key_tools::store::{Listed, Selection, Store};
-use metastore_client::{Get, KeyRange, Rpc};
+use key_tools::store::{Listed, Refusal, Selection, Store};
+use metastore_client::{Get, KeyRange, Reason, Rpc};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -57,7 +58,7 @@ impl Cluster {
             let responses = client.watch(request.map(|_| stream)).await?.into_inner();
             Ok(Response::new(WatchStream { requests, responses }))
         };
-        self.open(Rpc::repeatable("Watch"), first, send).await
+        self.open(Rpc::of(Method::Watch), first, send).await
     }
 }
 
@@ -71,11 +72,11 @@ impl WatchStream {
         loop {
             match tokio::time::timeout(PROGRESS_INTERVAL, self.responses.message()).await {
                 Ok(Ok(Some(response))) if response.canceled && response.compact_revision == 0 => {
-                    return Err(Failure::error(response.cancel_reason));
+                    return Err(Failure::refusal(response.cancel_reason));
                 }
                 Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => return Err(Failure::error("the member has ended the watch")),
-                Ok(Err(status)) => return Err(Failure::error(of_status(&status))),
+                Ok(Err(status)) => return Err(Failure::refusal(of_status(&status))),
                 Err(_) => {
                     self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await
                 }
@@ -87,8 +88,15 @@ impl WatchStream {
 impl Store for Cluster {
     type Error = Failure;
 
-    fn message(error: &Failure) -> &str {
-        error.message()
+    fn refusal(error: &Failure) -> Option<Refusal> {
+        Some(match error.reason()? {
+            Reason::Compacted => Refusal::Compacted,
+            Reason::LeaseNotFound => Refusal::LeaseNotFound,
+            Reason::PermissionDenied => Refusal::PermissionDenied,
+            Reason::RequestTooLarge | Reason::TooManyOps => Refusal::TooLarge,
+            Reason::TooManyRequests | Reason::RateExceeded => Refusal::TooManyRequests,
+            _ => return None,
+        })
     }
 
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Failure> {

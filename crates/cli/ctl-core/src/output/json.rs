@@ -4,8 +4,9 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use metastore_proto::{etcdserverpb as pb, mvccpb};
-use prost::Message;
+use metastore_proto::etcdserverpb as pb;
+// Only the messages of etcd have names and descriptors.
+pub use prost::Name as Named;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _, Value};
 
 static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -16,35 +17,12 @@ static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
 /// Fields that `--hex` prints in hexadecimal digits.
 const IDS: &[&str] = &["cluster_id", "member_id", "ID"];
 
-/// A message that can be printed.
-pub trait Named: Message {
-    /// Its name in the protocol, except for the case: `HashKvResponse` is `HashKVResponse` there.
-    const NAME: &str;
-}
-
-impl Named for pb::ResponseHeader {
-    const NAME: &str = "etcdserverpb.ResponseHeader";
-}
-
-impl Named for pb::WatchResponse {
-    const NAME: &str = "etcdserverpb.WatchResponse";
-}
-
-impl Named for pb::LeaseKeepAliveResponse {
-    const NAME: &str = "etcdserverpb.LeaseKeepAliveResponse";
-}
-
-impl Named for mvccpb::Event {
-    const NAME: &str = "mvccpb.Event";
-}
-
 pub fn message<M: Named>(message: &M, hex: bool) -> String {
-    encoded_message(M::NAME, &message.encode_to_vec(), hex)
+    encoded_message(&M::full_name(), &message.encode_to_vec(), hex)
 }
 
 fn encoded_message(name: &str, message: &[u8], hex: bool) -> String {
-    let found = MESSAGES.all_messages().find(|known| known.full_name().eq_ignore_ascii_case(name));
-    let descriptor = found.expect("a message of the protocol");
+    let descriptor = MESSAGES.get_message_by_name(name).expect("a message of the protocol");
     let message = DynamicMessage::decode(descriptor, message);
     object(&message.expect("it was encoded just now"), hex)
 }

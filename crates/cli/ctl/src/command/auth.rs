@@ -7,6 +7,7 @@ use ctl_core::failure::Failure;
 use ctl_core::input;
 use ctl_core::output::json::Named;
 use ctl_core::output::{print_json, print_line};
+use metastore_client::Reason;
 use metastore_proto::etcdserverpb as pb;
 use serde_json::json;
 
@@ -79,8 +80,8 @@ fn print_switched(context: &Context, is_enabled: bool) -> Result<(), Failure> {
 /// Gives the role `root` to the user `root` if that is missing.
 async fn enable(cluster: &Cluster) -> Result<(), Failure> {
     match cluster.call(pb::AuthEnableRequest {}).await {
-        Err(failure) if failure.message() == "etcdserver: root user does not have root role" => {}
-        Err(failure) if failure.message() == "etcdserver: root user does not exist" => {
+        Err(failure) if failure.is(Reason::RootRoleNotExist) => {}
+        Err(failure) if failure.is(Reason::RootUserNotExist) => {
             return Err(failure.advise("Add the user first: `user add root`."));
         }
         result => return result.map(drop),
@@ -97,8 +98,10 @@ async fn enable_with_password(context: &Context, path: &str) -> Result<(), Failu
     let mut context = context.with_login(&format!("root:{password}"));
     context.options.fallback_password = verbatim;
     let login = context.connect().await;
-    let cluster = login.map_err(|failure| match failure.message().contains("authentication failed") {
-        true => failure.advise("Authentication is on, and root has another password. `user passwd root` changes it."),
+    let cluster = login.map_err(|failure| match failure.is(Reason::AuthFailed) {
+        true => failure.advise(
+            "Authentication is on, and root has another password. `user passwd root` changes it.",
+        ),
         false => failure,
     })?;
     if cluster.call(pb::AuthStatusRequest {}).await?.enabled {
@@ -122,7 +125,9 @@ async fn enable_with_password(context: &Context, path: &str) -> Result<(), Failu
 /// Returns whether the user or the role is new.
 async fn add_if_missing(cluster: &Cluster, request: impl Call) -> Result<bool, Failure> {
     match cluster.call(request).await {
-        Err(failure) if failure.message().ends_with("name already exists") => Ok(false),
+        Err(failure) if failure.is(Reason::UserExists) || failure.is(Reason::RoleExists) => {
+            Ok(false)
+        }
         result => result.map(|_| true),
     }
 }

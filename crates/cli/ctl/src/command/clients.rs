@@ -95,7 +95,7 @@ async fn fetch(
     request: ClientListRequest,
 ) -> Result<ClientListResponse, Failure> {
     let list = cluster.call(request).await;
-    list.map_err(|failure| match failure.message().contains("unknown service") {
+    list.map_err(|failure| match failure.is_unknown_call() {
         true => Failure::error("this member does not count its clients")
             .advise("It is etcd or an older MetaStore. Name a newer member in `--endpoints`."),
         false => failure,

@@ -189,7 +189,7 @@ async fn get_stream(
 ) -> Result<pb::RangeResponse, Failure> {
     let mut parts = cluster.open(request.rpc(), request, send!(KvClient.range_stream)).await?;
     let mut answer = pb::RangeResponse::default();
-    let failed = |status: tonic::Status| Failure::error(ctl_core::failure::of_status(&status));
+    let failed = |status: tonic::Status| Failure::refusal(ctl_core::failure::of_status(&status));
     while let Some(part) = parts.message().await.map_err(failed)? {
         let part = part.range_response.unwrap_or_default().encode_to_vec();
         answer.merge(part.as_slice()).map_err(|error| Failure::error(error.to_string()))?;

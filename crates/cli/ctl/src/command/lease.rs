@@ -9,6 +9,7 @@ use ctl_core::input::exactly;
 use ctl_core::options::{parse_lease_id, seconds};
 use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted, shown};
 use metastore_client::Rpc;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::{Response, Status};
@@ -197,6 +198,6 @@ async fn renew(cluster: &Cluster, id: i64) -> Result<pb::LeaseKeepAliveResponse,
         let answer = answers.message().await?;
         answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream has ended"))
     };
-    let answer = cluster.call_with(Rpc::repeatable("LeaseKeepAlive"), request, send).await;
+    let answer = cluster.call_with(Rpc::of(Method::LeaseKeepAlive), request, send).await;
     answer.map_err(|failure| failure.with_exit(Exit::BadConnection))
 }

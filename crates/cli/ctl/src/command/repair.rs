@@ -33,7 +33,7 @@ impl Repair {
             .map_err(|failure| failure.with_exit(Exit::Error))?;
         // A second request could arrive after the repair has begun, and would allow another one.
         let allowed = cluster.call(RepairAllowRequest { id: member.id }).await;
-        allowed.map_err(|failure| match failure.message().contains("unknown service") {
+        allowed.map_err(|failure| match failure.is_unknown_call() {
             true => failure.advise("This member is etcd, or a MetaStore without automatic repair."),
             false => failure,
         })?;

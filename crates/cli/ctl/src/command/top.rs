@@ -16,7 +16,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use conventions::{WAITING_METHODS, duration};
+use conventions::duration;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
@@ -25,6 +25,7 @@ use ctl_core::output::{Table, Text, print_json, shown, size};
 use futures_util::future::join;
 use key_tools::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use key_tools::metrics::{Metrics, label};
+use metastore_proto::calls::{Method, Property};
 use metastore_proto::etcdserverpb as pb;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -301,7 +302,8 @@ impl Sample {
 }
 
 fn request_seconds_p99(recent: &Metrics) -> Option<f64> {
-    recent.without("grpc_method", &WAITING_METHODS).quantile(CALLS, SINGLE_CALLS, 0.99)
+    let waiting: Vec<_> = Method::with(Property::Waits).map(Method::name).collect();
+    recent.without("grpc_method", &waiting).quantile(CALLS, SINGLE_CALLS, 0.99)
 }
 
 /// Counts changes by the prefix of their keys.

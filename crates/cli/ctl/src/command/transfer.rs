@@ -21,6 +21,7 @@ use key_tools::json_line::JsonLine;
 use key_tools::restore::Leases;
 use key_tools::store::{Selection, Store as _, newest_revision};
 use key_tools::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
+use metastore_client::Reason;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;
@@ -211,7 +212,7 @@ async fn remove_unreadable_guards(cluster: &Cluster, batch: &mut [Write]) -> Res
 }
 
 fn is_denied(failure: &Failure) -> bool {
-    failure.message().ends_with("permission denied")
+    failure.is(Reason::PermissionDenied)
 }
 
 fn next_attempt(Write { key, action, .. }: Write) -> Write {

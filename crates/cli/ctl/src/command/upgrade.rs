@@ -48,7 +48,7 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
             Err(failure) => failed = failure,
         }
     }
-    if failed.message().contains("unknown service") {
+    if failed.is_unknown_call() {
         return Err(failed.advise(
             "This member is etcd, or a MetaStore of format level 1. Ask a member that is upgraded.",
         ));

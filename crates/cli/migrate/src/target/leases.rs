@@ -7,6 +7,7 @@ use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use ctl_core::join::{join_all, try_join_all};
 use metastore_client::{Client, Error, LeaseId, Reason, Rpc};
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 
 use super::Target;
@@ -48,7 +49,7 @@ impl Target {
         let ttl = source.lease_status(id).await?.map_or(ENDED_LEASE_TTL, |lease| lease.ttl);
         let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let request = pb::LeaseGrantRequest { id: id.0, ttl };
-        let rpc = Rpc::repeatable("LeaseGrant");
+        let rpc = Rpc::repeatable(Method::LeaseGrant.name());
         match request.send_as(rpc, &self.client).await {
             Err(Error::Refused { reason: Reason::LeaseExists, .. }) => Ok(()),
             result => result.map(drop),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_proto::calls::Method;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
 use tokio::task::JoinSet;
@@ -49,7 +50,7 @@ pub(super) async fn first_that_works(endpoints: &Arc<Endpoints>) -> Option<Chose
 
 /// A member that has no leader refuses the request, and so does a learner.
 async fn works(endpoint: &ChosenEndpoint) -> bool {
-    let rpc = Rpc::repeatable("Check");
+    let rpc = Rpc::repeatable(Method::HealthCheck.name());
     let request = request(HealthCheckRequest::default(), rpc, &Token::none(), endpoint);
     let mut client = HealthClient::new(endpoint.channel());
     let check = async {

@@ -6,6 +6,7 @@
 use std::error::Error as _;
 
 use futures_core::future::BoxFuture;
+use metastore_proto::calls::Method;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -41,8 +42,12 @@ pub(super) async fn check_support(endpoint: &ChosenEndpoint) -> Result<(), Statu
 /// The future is boxed, because it would enlarge that of every request.
 fn probe(endpoint: &ChosenEndpoint) -> BoxFuture<'_, Result<(), Status>> {
     Box::pin(async move {
-        let request =
-            request(HealthCheckRequest::default(), Rpc::local("Check"), &Token::none(), endpoint);
+        let request = request(
+            HealthCheckRequest::default(),
+            Rpc::of(Method::HealthCheck),
+            &Token::none(),
+            endpoint,
+        );
         match HealthClient::new(endpoint.channel()).check(request).await {
             Ok(response) if response.metadata().contains_key(HEADER) => {}
             Ok(_) => return Err(Status::failed_precondition(Reason::KeyspacesNotSupported.text())),

@@ -1,5 +1,6 @@
 //! How a request is sent, and whether it may be sent again.
 
+use metastore_proto::calls::{Method, Retry};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
@@ -41,6 +42,22 @@ pub(crate) enum Repeat {
 
 #[doc(hidden)]
 impl Rpc {
+    /// With the rule of the table of calls. The other constructors override it.
+    #[must_use]
+    pub const fn of(method: Method) -> Rpc {
+        match method.retry() {
+            Retry::Once => Rpc::once(method.name()),
+            Retry::Repeatable => Rpc::repeatable(method.name()),
+            Retry::Local => Rpc::local(method.name()),
+        }
+    }
+
+    /// The same for a read. A member answers a serializable one from its own data.
+    #[must_use]
+    pub const fn of_read(method: Method, is_serializable: bool) -> Rpc {
+        if is_serializable { Rpc::local(method.name()) } else { Rpc::of(method) }
+    }
+
     /// It may be sent again after a member may have executed it.
     #[must_use]
     pub const fn repeatable(name: &'static str) -> Rpc {

@@ -1,5 +1,6 @@
 //! Gets one part of a range: with a request of its own, or from a stream of the server.
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use tokio::time::timeout_at;
@@ -69,8 +70,7 @@ async fn open(
     mut range: pb::RangeRequest,
 ) -> Result<Option<(pb::RangeResponse, Rest)>, Error> {
     client.namespace.enter(&mut range.key, &mut range.range_end);
-    let rpc =
-        if range.serializable { Rpc::local("RangeStream") } else { Rpc::repeatable("RangeStream") };
+    let rpc = Rpc::of_read(Method::RangeStream, range.serializable);
 
     let send = |channel: Channel, request: Request<pb::RangeRequest>| async move {
         let first = async {

@@ -1,6 +1,7 @@
 //! Snapshots: all data of a member in a file.
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -71,7 +72,7 @@ impl Maintenance {
     /// If no member answered, or without the permission.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let request = pb::SnapshotRequest {};
-        let rpc = Rpc::local("Snapshot");
+        let rpc = Rpc::of(Method::Snapshot);
         let parts = self.0.call(rpc, request, send!(MaintenanceClient.snapshot)).await?;
         Ok(Snapshot { parts, received_bytes: 0, remaining_bytes: 0, has_checksum: false })
     }

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::time::Duration;
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -51,7 +52,7 @@ impl WatchStream {
             let revision = created.header.map_or(0, |header| header.revision);
             Ok(Response::new((requests, responses, revision)))
         };
-        let answer = connection.ask(Rpc::repeatable("Watch"), request, send).await?;
+        let answer = connection.ask(Rpc::of(Method::Watch), request, send).await?;
         let (requests, responses, created_revision) = answer.value;
         let (endpoint, fragments) = (answer.endpoint, Vec::new());
         let next_progress = Instant::now() + WATCH_PROGRESS_INTERVAL;

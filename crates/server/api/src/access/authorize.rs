@@ -197,11 +197,11 @@ impl KeyspaceApi {
         checked_with: Option<AuthState>,
     ) -> Result<AuthState> {
         let is_unfit =
-            if T::NEEDS_NO_QUORUM { self.may_lack_users() } else { self.store.awaits_admission() };
+            if T::NEEDS_NO_QUORUM { self.may_lack_users() } else { self.store.is_fenced() };
         if is_unfit {
             return Err(EtcdError::NoLeader);
         }
-        if self.is_fenced() && request.shows_data() {
+        if self.has_wrong_data() && request.shows_data() {
             return Err(EtcdError::Corrupt);
         }
         if self.tenancy.is_some() && request.is_for_cluster() {

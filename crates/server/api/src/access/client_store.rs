@@ -81,7 +81,7 @@ impl VisibleKeyspace {
 
     /// Reads the copy of this member, and may wait for its disk.
     pub(crate) fn read(&self, keys: &Range) -> Result<RangeOutcome> {
-        if self.0.is_fenced() {
+        if self.0.has_wrong_data() {
             return Err(EtcdError::Corrupt);
         }
         Ok(range(self.0.reader(), keys)?)

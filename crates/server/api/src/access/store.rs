@@ -14,7 +14,7 @@ use admission::holds::Owner;
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use member::cluster::upgrade;
-use member::handle::{LEADER_POLL, MemberHandle, MemberInfo, Proposer};
+use member::handle::{AppliedCommand, LEADER_POLL, MemberHandle, MemberInfo, Proposer};
 use member::requests::messages::{ApplierMessage, CoreInput};
 use member::requests::watch_queue::WatchQueue;
 use prost::Message as _;
@@ -29,7 +29,6 @@ use state::members::Member;
 use state::mvcc::range::{ReadError, range};
 use state::outcome::Outcome;
 use state::schema::Table;
-use state::unread::UnreadValues;
 use state::view::{ReadBudget, Reader};
 use state::{KeyRange, LeaseId, Revision};
 use telemetry::stages::RequestTimes;
@@ -49,12 +48,6 @@ pub(crate) type ApplyMemory = Option<Arc<admission::ApplyReservation>>;
 #[derive(Clone)]
 pub(crate) struct AuthorizedStore {
     member: MemberHandle,
-}
-
-/// The reply to a command of a client, and the values that it still lacks.
-pub(crate) struct WriteReply {
-    pub(crate) reply: Reply<Outcome>,
-    pub(crate) unread: Option<Box<UnreadValues>>,
 }
 
 impl Deref for AuthorizedStore {
@@ -124,7 +117,7 @@ impl AuthorizedStore {
         operation: Authorized<Operation>,
         caller: &Caller,
         memory: ApplyMemory,
-    ) -> impl Future<Output = Result<WriteReply>> {
+    ) -> impl Future<Output = Result<AppliedCommand<Outcome>>> {
         let is_default = self.member_for(&operation).keyspace().is_default();
         let (operation, principal) = operation.into_parts();
         match is_default {
@@ -142,7 +135,7 @@ impl AuthorizedStore {
         principal: Principal,
         caller: &Caller,
         memory: ApplyMemory,
-    ) -> Result<WriteReply> {
+    ) -> Result<AppliedCommand<Outcome>> {
         let mut deadline = None;
         loop {
             let has_steps = matches!(operation, Operation::DeleteInSteps(_));
@@ -187,7 +180,7 @@ impl AuthorizedStore {
         principal: Principal,
         caller: &Caller,
         memory: ApplyMemory,
-    ) -> impl Future<Output = Result<WriteReply>> {
+    ) -> impl Future<Output = Result<AppliedCommand<Outcome>>> {
         let timeout = self.timeout_of(caller);
         let notes = &caller.notes;
         let proposer = Proposer {
@@ -202,8 +195,7 @@ impl AuthorizedStore {
             if let Some(times) = applied.times {
                 notes.set_times(RequestTimes::Write(times));
             }
-            let reply = Reply { header: applied.header, outcome: applied.result? };
-            Ok(WriteReply { reply, unread: applied.unread })
+            Ok(applied.accepted()?)
         })
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use admission::{
     Admission, Budget, Client, Reservation, ResponseLimit, Shares, TenantAccount, UnreadAccounts,
 };
+use metastore_proto::calls::{Method, Property};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{EtcdError, Result, no_memory, too_large_for_memory};
@@ -72,13 +73,11 @@ pub enum MemoryPriority {
 }
 
 impl MemoryPriority {
-    /// The priority of a request with this path.
-    pub fn of_path(path: &str) -> MemoryPriority {
-        match path {
-            "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
-                MemoryPriority::Liveness
-            }
-            _ => MemoryPriority::Normal,
+    /// The priority of a request, which has no method if it is plain HTTP.
+    pub fn of(method: Option<Method>) -> MemoryPriority {
+        match method.is_some_and(|it| it.has(Property::Liveness)) {
+            true => MemoryPriority::Liveness,
+            false => MemoryPriority::Normal,
         }
     }
 }

@@ -8,7 +8,7 @@ use api::limits::memory_budget::MemoryReservation;
 use api::{AuthorizedWatch, EtcdError};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use key_tools::store::{Listed, Selection, Store};
+use key_tools::store::{Listed, Refusal, Selection, Store};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
 use watch::{Outbox, WatchCreate, WatchRequest};
@@ -26,11 +26,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 impl Store for Visit {
     type Error = Problem;
 
-    fn message(problem: &Problem) -> &str {
-        match problem {
-            Problem::Api(error) => error.text(),
-            Problem::Own(_, text) => text,
-        }
+    fn refusal(problem: &Problem) -> Option<Refusal> {
+        let Problem::Api(error) = problem else { return None };
+        Some(match error {
+            EtcdError::Compacted => Refusal::Compacted,
+            EtcdError::LeaseNotFound => Refusal::LeaseNotFound,
+            EtcdError::PermissionDenied => Refusal::PermissionDenied,
+            EtcdError::RequestTooLarge | EtcdError::TooManyOps => Refusal::TooLarge,
+            EtcdError::TooManyRequests | EtcdError::RateExceeded => Refusal::TooManyRequests,
+            _ => return None,
+        })
     }
 
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {

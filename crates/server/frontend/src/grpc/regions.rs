@@ -6,10 +6,6 @@ use metastore_proto::metastore::v1 as own_pb;
 use super::response::{self, header};
 use super::{Call, ResponseFuture, message};
 
-/// The methods that must work without a quorum, and so also on a member that has not finished its startup.
-pub(super) const METHODS_WITHOUT_QUORUM: [&str; 2] =
-    ["/metastore.v1.Regions/RegionStatus", "/metastore.v1.Regions/Recover"];
-
 impl Call<'_> {
     pub(super) fn regions(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {

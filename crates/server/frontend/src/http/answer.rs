@@ -4,8 +4,9 @@ use admission::Reservation;
 use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, EtcdError};
 use bytes::{Buf as _, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Method, Uri, header};
+use http::{HeaderMap, HeaderValue, Uri, header};
 use http_body_util::BodyExt as _;
+use metastore_proto::calls::{Method, Property};
 use prost::Message;
 use telemetry::metrics::inner_calls::InnerCall;
 use tonic::{Code, Status};
@@ -15,10 +16,6 @@ use crate::grpc::{RequestBody, Services};
 
 /// A message that arrives in pieces takes so many times its size: joined, and as JSON.
 const JOINED_FACTOR: u64 = 3;
-
-/// The methods with large responses that never write.
-const READS: [&str; 3] =
-    ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch", "/metastore.v1.Batch/BatchGet"];
 
 /// Makes nginx pass each part of a stream on at once.
 pub(super) const UNBUFFERED: (http::HeaderName, http::HeaderValue) =
@@ -67,18 +64,19 @@ impl AnswerMessages {
     /// The status of an answer without messages.
     pub(super) async fn request(
         services: &Services,
-        method: Uri,
+        method: Method,
         metadata: HeaderMap,
         body: axum::body::Body,
         caller: Caller,
     ) -> Result<AnswerMessages, Status> {
         let mut request = http::Request::new(RequestBody::Handler(body));
-        (*request.method_mut(), *request.uri_mut()) = (Method::POST, method);
+        *request.method_mut() = http::Method::POST;
+        *request.uri_mut() = Uri::from_static(method.path());
         *request.headers_mut() = metadata;
 
         let memory = caller.memory().clone();
-        let is_read = READS.contains(&request.uri().path());
-        let mut call = InnerCall::begin(request.uri().path());
+        let is_read = method.has(Property::LargeRead);
+        let mut call = InnerCall::begin(method);
         let response = services.call(request, caller).await;
         let status = Status::from_header_map(response.headers());
         if let Some(status) = status.filter(|status| status.code() != Code::Ok) {

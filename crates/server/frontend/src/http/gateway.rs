@@ -105,13 +105,8 @@ impl Call {
         let Call { services, route, connection, notes, metadata, .. } = self;
         // The token may be in the metadata.
         let caller = Caller { notes, ..Caller::new(connection, &metadata) };
-        let answer = AnswerMessages::request(
-            &services,
-            route.method.clone(),
-            metadata,
-            Body::new(requests),
-            caller,
-        );
+        let answer =
+            AnswerMessages::request(&services, route.method, metadata, Body::new(requests), caller);
         Messages::new(route, answer.await)
     }
 }

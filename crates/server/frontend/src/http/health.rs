@@ -133,7 +133,7 @@ impl Check {
             Check::Repair => return api.repair_wait().map_or(Ok(()), Err),
             Check::DataCorruption => {
                 let is_corrupt = |alarm: &AlarmMember| alarm.alarm == AlarmType::CORRUPT;
-                let found = api.active_alarms().iter().any(is_corrupt) || api.is_fenced();
+                let found = api.active_alarms().iter().any(is_corrupt) || api.has_wrong_data();
                 if found { Err("alarm activated: CORRUPT") } else { Ok(()) }
             }
             Check::SerializableRead if probe == "livez" => {
@@ -205,7 +205,7 @@ async fn unhealthy_reason(
         return Some("RAFT NO LEADER".to_owned());
     }
     // A standby that differs raises no alarm.
-    if api.is_fenced() && !excluded.iter().any(|excluded| excluded == "CORRUPT") {
+    if api.has_wrong_data() && !excluded.iter().any(|excluded| excluded == "CORRUPT") {
         return Some("ALARM CORRUPT".to_owned());
     }
     let read = if serializable { check_alive(api).await } else { api.check_read(false).await };

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
 use http::StatusCode;
+use metastore_proto::calls::Method;
 use tls::MemberCertificate;
 
 use super::boxed_handler::boxed;
@@ -18,7 +19,7 @@ use crate::grpc::{RequestBody, Services};
 /// The peer port serves before the `services` exist.
 pub fn recovery(services: Arc<OnceLock<Services>>) -> Router {
     let handler = boxed(move |caller, request| recover(services, caller, request));
-    Router::new().route("/metastore.v1.Regions/Recover", post(handler))
+    Router::new().route(Method::Recover.path(), post(handler))
 }
 
 async fn recover(

@@ -19,7 +19,6 @@ mod keyspaces;
 mod leases;
 mod locks;
 mod members;
-mod methods;
 mod parameters;
 mod problem;
 mod queue;

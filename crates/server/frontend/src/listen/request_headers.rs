@@ -9,6 +9,7 @@
 use api::EtcdError;
 use api::limits::memory_budget::{MemoryBudget, MemoryPriority, MemoryReservation};
 use http::{Request, StatusCode, Version, header};
+use metastore_proto::calls::Method;
 use telemetry::metrics::METRICS;
 use tonic::Status;
 
@@ -67,7 +68,9 @@ pub(super) fn admit<B>(
         METRICS.refused("headers");
         return Err(HeaderRefusal::TooLarge);
     }
-    let hold = || memory.hold_with(MemoryPriority::of_path(request.uri().path()), bytes as u64);
+    let hold = || {
+        memory.hold_with(MemoryPriority::of(Method::of_path(request.uri().path())), bytes as u64)
+    };
     let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(hold);
     reservation.transpose().map_err(|_| HeaderRefusal::NoMemory)
 }

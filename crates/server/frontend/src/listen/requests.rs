@@ -16,6 +16,7 @@ use api::{Caller, header_names};
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, Response};
 use http_body::{Body, Frame, SizeHint};
+use metastore_proto::calls::Method;
 use telemetry::metrics::{CallMetrics, METRICS};
 use telemetry::slow::{self, SlowCall};
 use telemetry::stages::{RequestTimes, Stage, StageTime};
@@ -49,9 +50,10 @@ pub(super) struct RequestMeasurement {
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
     pub(super) fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
-        let metrics = METRICS.call_started(path);
+        let method = Method::of_path(path);
+        let metrics = method.map(|method| METRICS.call_started(method));
         let begun = Instant::now();
-        let is_open_ended = is_open_ended(path);
+        let is_open_ended = method.map_or_else(|| is_open_ended_http(path), Method::is_open_ended);
         let span = match is_open_ended {
             true => None,
             false => traces::begin(caller.trace.as_deref().copied(), path, begun),
@@ -138,27 +140,10 @@ impl Drop for RequestMeasurement {
     }
 }
 
-/// Whether a request takes as long as its client wants: its answer is a stream, it waits for a lock, or it measures the clients.
-fn is_open_ended(path: &str) -> bool {
-    matches!(
-        path,
-        "/etcdserverpb.KV/RangeStream"
-            | "/etcdserverpb.Watch/Watch"
-            | "/etcdserverpb.Lease/LeaseKeepAlive"
-            | "/etcdserverpb.Maintenance/Snapshot"
-            | "/grpc.health.v1.Health/Watch"
-            | "/metastore.v1.Clients/ClientList"
-            | "/v3electionpb.Election/Campaign"
-            | "/v3electionpb.Election/Observe"
-            | "/v3lockpb.Lock/Lock"
-            | "/ui/clients"
-            | "/v3/watch"
-            | "/v3/lease/keepalive"
-            | "/v3/maintenance/snapshot"
-            | "/v3/election/campaign"
-            | "/v3/election/observe"
-            | "/v3/lock/lock"
-    ) || path.starts_with("/locks/")
+/// Whether a request of plain HTTP takes as long as its client wants.
+fn is_open_ended_http(path: &str) -> bool {
+    let is_open_ended_call = Method::of_gateway_path(path).is_some_and(Method::is_open_ended);
+    is_open_ended_call || path == "/ui/clients" || path.starts_with("/locks/")
 }
 
 fn grpc_status(headers: &HeaderMap) -> Option<u16> {
@@ -211,7 +196,6 @@ mod tests {
     use api::caller::{Connection, RemoteAddress};
     use api::limits::memory_budget::MemoryBudget;
     use http_body_util::{BodyExt as _, Full};
-    use prost_reflect::{DescriptorPool, MethodDescriptor};
 
     use super::*;
 
@@ -230,14 +214,11 @@ mod tests {
     }
 
     #[test]
-    fn every_stream_is_open_ended() {
-        let pool = DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated");
-        for service in pool.services() {
-            for method in service.methods().filter(MethodDescriptor::is_server_streaming) {
-                let path = format!("/{}/{}", service.full_name(), method.name());
-                assert!(is_open_ended(&path), "{path}");
-            }
+    fn a_wait_for_a_lock_is_open_ended_at_each_of_its_paths() {
+        for path in ["/v3/lock/lock", "/v3beta/lock/lock", "/locks/a"] {
+            assert!(is_open_ended_http(path), "{path}");
         }
+        assert!(!is_open_ended_http("/v3beta/lock/unlock"));
     }
 
     fn header(

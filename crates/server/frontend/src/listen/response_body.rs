@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use metastore_proto::calls::{Method, Property};
 
 use crate::grpc::body::GrpcBody;
 
@@ -19,13 +20,8 @@ pub(super) enum ResponseBody {
 impl ResponseBody {
     /// The kind for the call with this path.
     pub(super) fn of_call(path: &str) -> fn(GrpcBody) -> ResponseBody {
-        match path {
-            "/etcdserverpb.KV/Range"
-            | "/etcdserverpb.KV/RangeStream"
-            | "/etcdserverpb.Watch/Watch"
-            | "/etcdserverpb.Maintenance/Snapshot" => ResponseBody::GrpcRead,
-            _ => ResponseBody::Grpc,
-        }
+        let is_read = Method::of_path(path).is_some_and(|it| it.has(Property::LargeRead));
+        if is_read { ResponseBody::GrpcRead } else { ResponseBody::Grpc }
     }
 }
 

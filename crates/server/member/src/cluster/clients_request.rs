@@ -8,14 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::extract::State;
 use axum::routing::post;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use metastore_proto::metastore::v1::{ClientListRequest, ClientListResponse};
 use prost::Message;
@@ -24,6 +23,7 @@ use tokio::time::timeout;
 
 use crate::handle::MemberHandle;
 use crate::peer::incoming::{Refusal, sender};
+use crate::peer::requests::read_ok;
 use crate::peer::{PATH, Peers};
 
 /// More than the longest list that a member sends.
@@ -91,9 +91,8 @@ async fn read(response: Response<Incoming>) -> Result<Option<ClientListResponse>
     if response.status() == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-    Ok(Some(ClientListResponse::decode(body.map_err(anyhow::Error::from_boxed)?.to_bytes())?))
+    let body = read_ok(response, RESPONSE_BYTES_MAX).await?;
+    Ok(Some(ClientListResponse::decode(body)?))
 }
 
 pub(crate) fn router(peers: Peers, clients: OwnClients) -> Router<Peers> {

@@ -14,14 +14,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use metastore_proto::metastore::v1::{CatchUp, MemberUpkeep};
 use prost::Message;
@@ -34,6 +33,7 @@ use tokio::sync::oneshot;
 use crate::handle::MemberHandle;
 use crate::peer::incoming::{Refusal, sender};
 use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
+use crate::peer::requests::read_ok;
 use crate::peer::{PATH, Peers};
 use crate::requests::messages::CoreInput;
 
@@ -168,9 +168,8 @@ async fn ask(
     patience: Duration,
 ) -> Result<Progress> {
     let read = async |response: Response<Incoming>| {
-        ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
-        let body = Limited::new(response.into_body(), MEMBER_LIST_BYTES_MAX).collect().await;
-        Ok(Progress::decode(body.map_err(anyhow::Error::from_boxed)?.to_bytes())?)
+        let body = read_ok(response, MEMBER_LIST_BYTES_MAX).await?;
+        Ok(Progress::decode(body)?)
     };
     handle.peers.exchange(member, &format!("{PATH}/{name}"), body, patience, read).await
 }
@@ -232,6 +231,6 @@ async fn own_progress(handle: &MemberHandle) -> Result<Progress> {
             &published.tables,
             handle.member_id(),
         )),
-        is_corrupt: handle.is_fenced() || handle.has_corrupt_alarm(),
+        is_corrupt: handle.has_wrong_data() || handle.has_corrupt_alarm(),
     })
 }

@@ -14,7 +14,6 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use config::Url;
 use http::{HeaderMap, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use peer_dial::Dialer;
 use state::members::{Member, MemberChange};
@@ -24,7 +23,7 @@ use crate::handle::MemberHandle;
 use crate::peer::headers::PEER_URLS;
 use crate::peer::incoming::Refusal;
 use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
-use crate::peer::requests::send_once;
+use crate::peer::requests::{read_body, send_once};
 use crate::peer::{PATH, parse};
 
 /// Asks the member at `url` to add a standby with these peer URLs.
@@ -33,8 +32,7 @@ pub(crate) async fn send(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<Resp
     let request = Request::post(format!("{PATH}/rejoin")).header(PEER_URLS, own.join(","));
     let response = send_once(dialer, url, request).await?;
     if response.status() == StatusCode::CONFLICT {
-        let body = Limited::new(response.into_body(), MEMBER_LIST_BYTES_MAX).collect().await;
-        let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let body = read_body(response.into_body(), MEMBER_LIST_BYTES_MAX).await?;
         bail!("{}", String::from_utf8_lossy(&body).trim());
     }
     Ok(response)

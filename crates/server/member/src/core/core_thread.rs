@@ -183,30 +183,57 @@ impl Errands {
         }
     }
 
+    /// The loop of the standby thread.
     fn stand_by(&self, runtime: &CoreRuntime) {
         let mut state = self.state.lock();
         while state.standby != Standby::Ends {
             let now = Instant::now();
-            if state.away_since.is_some_and(|since| now >= since + ERRAND_TIME_MAX) {
-                state.standby = Standby::RunsTasks;
-                state.waiting.drain(..).for_each(|errand| errand.hand_over());
-                MutexGuard::unlocked(&mut state, || {
-                    self.inputs.resume();
-                    runtime.block_on(self.returned.notified());
-                });
-            } else if std::mem::take(&mut state.was_away) || state.away_since.is_some() {
-                let tick = Some(state.next_tick).filter(|tick| *tick > now);
-                let check = match state.away_since {
-                    Some(since) => since + ERRAND_TIME_MAX.max(CHECK_INTERVAL / 4),
-                    None => now + CHECK_INTERVAL,
-                };
-                let check = tick.map_or(check, |tick| check.min(tick + ERRAND_TIME_MAX));
-                self.begun.wait_until(&mut state, check);
+            let is_errand_slow =
+                state.away_since.is_some_and(|since| now >= since + ERRAND_TIME_MAX);
+            if is_errand_slow {
+                self.run_tasks_until_return(runtime, &mut state);
+                continue;
+            }
+
+            let has_begun_errand = std::mem::take(&mut state.was_away);
+            if has_begun_errand || state.away_since.is_some() {
+                // More errands are likely. With a timer, the core thread need not wake this one for
+                // each of them.
+                let next_check = state.next_check(now);
+                self.begun.wait_until(&mut state, next_check);
             } else {
+                // The member is idle, so it runs no timer. The next errand wakes this thread.
                 state.standby = Standby::Sleeps;
                 self.begun.wait(&mut state);
             }
         }
+    }
+
+    /// Takes the place of the core thread. A runtime's tasks run on whichever thread is in its
+    /// `block_on`, and the core thread has left that for its errand.
+    fn run_tasks_until_return(&self, runtime: &CoreRuntime, state: &mut MutexGuard<'_, State>) {
+        state.standby = Standby::RunsTasks;
+        state.waiting.drain(..).for_each(|errand| errand.hand_over());
+
+        MutexGuard::unlocked(state, || {
+            self.inputs.resume();
+            runtime.block_on(self.returned.notified());
+        });
+    }
+}
+
+impl State {
+    /// When the standby looks again whether an errand is slow.
+    fn next_check(&self, now: Instant) -> Instant {
+        let regular_check = match self.away_since {
+            // This errand may turn out slow, so the check comes early.
+            Some(since) => since + ERRAND_TIME_MAX.max(CHECK_INTERVAL / 4),
+            None => now + CHECK_INTERVAL,
+        };
+
+        // A tick sends the heartbeats, which a slow errand must not delay for a whole interval.
+        let after_tick = self.next_tick + ERRAND_TIME_MAX;
+        if self.next_tick > now { regular_check.min(after_tick) } else { regular_check }
     }
 }
 

@@ -21,8 +21,8 @@ impl MemberInfo {
     }
 
     /// Whether it has forgotten what it has acknowledged. Its data and its users may be old or missing.
-    pub fn awaits_admission(&self) -> bool {
-        self.status.awaits_admission.load(Ordering::Acquire)
+    pub fn is_fenced(&self) -> bool {
+        self.status.is_fenced.load(Ordering::Acquire)
     }
 
     /// Tells of each change of [`Tables::repairs`](state::view::Tables::repairs).

@@ -158,11 +158,11 @@ impl Monitor {
         if interval.is_some_and(|interval| self.compared.elapsed() >= interval) {
             if handle.leads() && voters(&handle).len() > 1 {
                 self.compare_voters().await?;
-            } else if checks_itself(&handle) && !handle.is_fenced() {
+            } else if checks_itself(&handle) && !handle.has_wrong_data() {
                 self.compare_learner().await?;
             }
         }
-        if handle.is_fenced() && handle.leads() {
+        if handle.has_wrong_data() && handle.leads() {
             handle.transfer_leadership();
         }
         let pause = RETRY_ELECTIONS * handle.config().raft.election;
@@ -219,7 +219,7 @@ impl Monitor {
 
     /// Whether an examination can change what this member does.
     fn is_in_doubt(&self) -> Result<bool> {
-        Ok(match self.handle.is_fenced() {
+        Ok(match self.handle.has_wrong_data() {
             true => is_automatic(&self.handle) || self.data_dir.outvoted_repair().is_some(),
             false => self.handle.has_corrupt_alarm() && !self.is_alarm_refuted,
         })
@@ -238,7 +238,7 @@ impl Monitor {
                 finish_repair(handle, data_dir).await?;
             }
             Standing::Confirmed => {
-                if handle.lift_fence() {
+                if handle.show_data() {
                     tracing::info!("a majority has the data of this member; it serves again");
                 }
                 self.is_alarm_refuted = handle.has_corrupt_alarm();
@@ -273,7 +273,7 @@ async fn finish_repair(handle: &MemberHandle, data_dir: &DataDir) -> Result<()> 
 
 /// Refuses all requests of clients for the data of this member.
 fn fence(handle: &MemberHandle) {
-    if handle.fence() {
+    if handle.hide_data() {
         tracing::error!(
             "the data of this member differs from that of the majority; it serves no data and does not lead: {}",
             advice(handle)

@@ -59,7 +59,7 @@ async fn watch_engine(handle: &MemberHandle) {
         report(&damage, is_automatic(handle) && has_source(handle));
         while changes.borrow().as_ref() == Some(&damage) {
             // Data that differs must be kept, which is the job of the comparison.
-            if !is_automatic(handle) || !has_source(handle) || handle.is_fenced() {
+            if !is_automatic(handle) || !has_source(handle) || handle.has_wrong_data() {
                 sleep(pause).await;
             } else if replacement::replace(handle, Cause::DataDamaged).await.is_ok() {
                 report_rewritten(&damage);

@@ -85,7 +85,7 @@ pub(crate) async fn replace(handle: &MemberHandle, cause: Cause) -> Result<()> {
 
 /// Clears the alarm of this member and lets it serve, after a comparison has found no difference.
 pub(crate) async fn finish(handle: &MemberHandle, data_dir: &DataDir) -> Result<()> {
-    handle.lift_fence();
+    handle.show_data();
     let patience = 2 * handle.config().raft.election;
     let clear = corrupt_alarm(AlarmAction::Clear, handle.member_id());
     while handle.has_corrupt_alarm() {

@@ -11,7 +11,6 @@ use anyhow::{Context as _, Result, bail};
 use config::Url;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
 use peer_dial::Dialer;
 use replication::comparison::HistoryHash;
 use serde::Deserialize;
@@ -20,7 +19,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::headers::CLUSTER;
 use super::reports::{MEMBERS_PATH, read_report};
-use super::requests::{get_once, send_body_once};
+use super::requests::{get_once, read_body, send_body_once};
 
 const HASH_PATH: &str = "/members/hashkv";
 
@@ -81,8 +80,7 @@ pub fn hash<'a>(
             }
             response => response?.into_parts(),
         };
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let body = read_body(body, RESPONSE_BYTES_MAX).await?;
         let text = String::from_utf8_lossy(&body);
         Ok(match head.status {
             // Older releases do not check the header of the request.

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use http::Response;
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use replication::comparison::{HistoryHash, MemberDigest};
 use serde::{Deserialize, Serialize};
@@ -30,6 +29,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 
 use super::{PATH, Peers};
+use crate::peer::requests::read_ok;
 
 /// How long a member that is asked for a hash may take to apply what the other one has applied.
 const HASH_APPLY_MAX: Duration = Duration::from_secs(2);
@@ -160,9 +160,7 @@ async fn read_digest(
     response: Response<Incoming>,
     own_term_id: Option<u64>,
 ) -> anyhow::Result<MemberDigest> {
-    ensure!(response.status().is_success(), "the other member responds with {}", response.status());
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-    let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+    let body = read_ok(response, RESPONSE_BYTES_MAX).await?;
     let DigestJson { hash, compact_revision, revision, parts, version, term_id } =
         serde_json::from_slice(&body)?;
     ensure!(term_id == own_term_id, "the other member has another history");

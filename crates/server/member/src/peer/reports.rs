@@ -23,7 +23,6 @@ use base64::engine::general_purpose::STANDARD;
 use config::METASTORE_VERSION;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use prost::Message as _;
 use replication::messages::ConsensusInput;
@@ -41,6 +40,7 @@ use super::headers::{
     KNOWN_INDEX, VERSION,
 };
 use crate::capacity::DataSize;
+use crate::peer::requests::read_body;
 
 /// Bytes of a list of members: thousands of them.
 pub(crate) const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
@@ -180,8 +180,7 @@ pub fn read_report(response: Response<Incoming>) -> BoxFuture<'static, Result<Re
         ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
         let (head, body) = response.into_parts();
         let cluster = ClusterId(id(&head.headers, CLUSTER).context("it names no cluster")?);
-        let body = Limited::new(body, MEMBER_LIST_BYTES_MAX).collect().await;
-        let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let body = read_body(body, MEMBER_LIST_BYTES_MAX).await?;
         let members: Vec<MemberJson> =
             serde_json::from_slice(&body).context("read the list of members")?;
         let recoveries = STANDARD.decode(members.first().map_or("", |first| &first.recoveries))?;

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use config::Url;
 use futures_util::future::BoxFuture;
 use http::request::Builder;
-use http::{Request, Response, header};
-use http_body_util::Full;
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -22,6 +22,19 @@ use tokio_util::sync::DropGuard;
 
 use super::Peers;
 use super::outgoing::{PeerBody, connect, request};
+
+/// The body of a response with the status 200.
+pub(crate) async fn read_ok(response: Response<Incoming>, bytes_max: usize) -> Result<Bytes> {
+    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
+    read_body(response.into_body(), bytes_max).await
+}
+
+pub(crate) fn read_body(body: Incoming, bytes_max: usize) -> BoxFuture<'static, Result<Bytes>> {
+    Box::pin(async move {
+        let collected = Limited::new(body, bytes_max).collect().await;
+        Ok(collected.map_err(anyhow::Error::from_boxed)?.to_bytes())
+    })
+}
 
 /// Asks an address, which may run etcd, before this member runs.
 pub(crate) async fn get_once(dialer: &Dialer, url: &Url, path: &str) -> Result<Response<Incoming>> {

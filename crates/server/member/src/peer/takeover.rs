@@ -22,7 +22,7 @@ use config::Url;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::BodyExt as _;
 use peer_dial::Dialer;
 use replication::roster::ClusterReport;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ use tokio::time::{sleep, timeout};
 use super::headers::{CLUSTER, FROM, VERSION};
 use super::outgoing::{PeerBody, connect_with, uri};
 use super::reports::{MEMBER_LIST_BYTES_MAX, MEMBERS_PATH, MemberJson, id, read_report};
-use super::requests::get_once;
+use super::requests::{get_once, read_ok};
 
 const STATUS_PATH: &str = "/metastore/peer/v1/takeover";
 
@@ -251,9 +251,7 @@ async fn ask(dialer: &Dialer, url: &Url) -> Result<Neighbor> {
     {
         return Ok(Neighbor::Starting);
     }
-    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
-    let body = Limited::new(response.into_body(), MEMBER_LIST_BYTES_MAX).collect().await;
-    let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+    let body = read_ok(response, MEMBER_LIST_BYTES_MAX).await?;
     Ok(Neighbor::Swapped(serde_json::from_slice::<StatusJson>(&body)?.into()))
 }
 

@@ -13,7 +13,8 @@ use telemetry::flight;
 use super::SharedStatus;
 
 impl SharedStatus {
-    /// The listeners may serve before the first turn of the consensus, and must know of a fence by then.
+    /// A fenced member has lost data, and neither votes nor serves until it is repaired. Its
+    /// listeners open before the first turn of the consensus, and must know that by then.
     pub(crate) fn start_reports(&self, consensus: &Consensus) {
         self.committed_at_start.store(consensus.status().committed.0, Ordering::Release);
         let status = consensus.repair_status();
@@ -22,15 +23,19 @@ impl SharedStatus {
         }
     }
 
+    /// Publishes the status, and logs what has changed.
     pub(crate) fn set_repair(&self, new: RepairStatus) {
-        self.awaits_admission.store(new.is_fenced, Ordering::Release);
+        // Each request reads this copy, which needs no lock.
+        self.is_fenced.store(new.is_fenced, Ordering::Release);
         let old = self.repair.send_replace(new.clone());
+
         for member in new.other_histories.iter().filter(|it| !old.other_histories.contains(it)) {
             tracing::error!(
                 %member,
                 "a member has another history than this one: they exchange no entries, and both keep their data; see docs/repair.md"
             );
         }
+
         if (old.cause, old.wait) == (new.cause, new.wait) {
             return;
         }

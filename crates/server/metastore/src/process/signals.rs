@@ -41,7 +41,7 @@ pub(super) fn control(loaded: &Loaded, restarts: Restarts) -> Result<Control> {
         if is_caught.swap(true, Ordering::SeqCst) { Ok(()) } else { catch_stop(token.clone()) }
     });
     Ok(Control {
-        memory: Monitor::start(loaded.config.limits, Some(free_pages::release))
+        memory: Monitor::start(loaded.config.limits, Some(c_runtime::allocator::release))
             .context("start a thread")?,
         stop,
         abort: CancellationToken::new(),

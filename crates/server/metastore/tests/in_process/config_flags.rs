@@ -276,6 +276,7 @@ fn the_name_determines_the_data_directory_and_the_initial_cluster() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "it is a table of cases")]
 fn inconsistent_settings_exit_with_code_1_and_the_message_of_etcd() {
     for (flags, message) in [
         ("stray", "\"stray\" is not a valid flag"),

@@ -1,5 +1,7 @@
 //! The files of a member on a real file system.
 
+#![allow(clippy::disallowed_methods, reason = "tests have threads of their own")]
+
 mod data_dir;
 #[cfg(all(feature = "rocksdb", target_os = "linux", target_env = "gnu"))]
 mod power_loss;

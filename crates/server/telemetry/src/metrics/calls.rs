@@ -1,10 +1,9 @@
-//! Metrics of each gRPC method. All series exist from the start, so that a call looks up nothing but its method.
+//! Metrics of each gRPC method. All series exist from the start, so that a call looks up nothing.
 
 use std::time::Duration;
 
-use foldhash::HashMap;
+use metastore_proto::calls::{Method, Shape};
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter};
-use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 use super::METRICS;
 use super::buffered::Buffered;
@@ -93,11 +92,8 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// The metrics of all methods, by their path.
-pub(super) fn of_all_methods(
-    new: &Builder,
-    requests: &RequestMetrics,
-) -> HashMap<String, CallMetrics> {
+/// The metrics of all methods, in their order.
+pub(super) fn of_all_methods(new: &Builder, requests: &RequestMetrics) -> Vec<CallMetrics> {
     let method = ["grpc_type", "grpc_service", "grpc_method"];
     let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
     let started = new.counters("grpc_server_started_total", &method, "Calls that were started.");
@@ -110,61 +106,55 @@ pub(super) fn of_all_methods(
         new.counters("etcd_network_server_stream_failures_total", &["Type", "API"], help);
     let options = HistogramOpts::new("grpc_server_handling_seconds", "Time until calls end.");
     let seconds = new.add(HistogramVec::new(options, &method));
-    let pool = DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated");
-    let mut calls = HashMap::default();
-    for service in pool.services() {
-        for method in service.methods() {
-            let path = format!("/{}/{}", service.full_name(), method.name());
-            let labels = [kind(&method), service.full_name(), method.name()];
-            let of_code =
-                |code: &&str| handled.with_label_values(&[labels[0], labels[1], labels[2], code]);
-            let metrics = CallMetrics {
-                started: started.with_label_values(&labels).into(),
-                handled: CODES.iter().map(of_code).map(Buffered::from).collect(),
-                seconds: seconds.with_label_values(&labels).into(),
-                messages_received: received.with_label_values(&labels).into(),
-                messages_sent: sent.with_label_values(&labels).into(),
-                request_times: request_type(&path).map(|name| requests.times_of(name)),
-                stream_failures: stream_name(&path).map(|name| StreamFailures {
-                    receive: failures.with_label_values(&["receive", name]),
-                    send: failures.with_label_values(&["send", name]),
-                }),
-                has_one_answer: !method.is_server_streaming(),
-            };
-            calls.insert(path, metrics);
+
+    let of_method = |&method: &Method| {
+        let labels = [kind(method), method.service(), method.name()];
+        let of_code =
+            |code: &&str| handled.with_label_values(&[labels[0], labels[1], labels[2], code]);
+        CallMetrics {
+            started: started.with_label_values(&labels).into(),
+            handled: CODES.iter().map(of_code).map(Buffered::from).collect(),
+            seconds: seconds.with_label_values(&labels).into(),
+            messages_received: received.with_label_values(&labels).into(),
+            messages_sent: sent.with_label_values(&labels).into(),
+            request_times: request_type(method).map(|name| requests.times_of(name)),
+            stream_failures: stream_name(method).map(|name| StreamFailures {
+                receive: failures.with_label_values(&["receive", name]),
+                send: failures.with_label_values(&["send", name]),
+            }),
+            has_one_answer: method.shape() == Shape::Unary,
         }
-    }
-    calls
+    };
+    Method::ALL.iter().map(of_method).collect()
 }
 
-fn kind(method: &MethodDescriptor) -> &'static str {
-    match (method.is_client_streaming(), method.is_server_streaming()) {
-        (false, false) => "unary",
-        (false, true) => "server_stream",
-        (true, false) => "client_stream",
-        (true, true) => "bidi_stream",
+fn kind(method: Method) -> &'static str {
+    match method.shape() {
+        Shape::Unary => "unary",
+        Shape::ServerStream => "server_stream",
+        Shape::Bidirectional => "bidi_stream",
     }
 }
 
 /// The label of a method in `etcd_server_request_duration_seconds`. That of a transaction depends on its content: see
 /// [`RequestMetrics`].
-fn request_type(path: &str) -> Option<String> {
-    let name = path.strip_prefix("/etcdserverpb.")?.split_once('/')?;
-    match name {
-        ("KV", "Compact") => Some("Compaction".to_owned()),
-        ("KV", "Range" | "Put" | "DeleteRange")
-        | ("Lease", "LeaseGrant" | "LeaseRevoke")
-        | ("Maintenance", "Alarm") => Some(name.1.to_owned()),
-        ("Auth", method) if method.starts_with("Auth") => Some(method.to_owned()),
-        ("Auth", method) => Some(format!("Auth{method}")),
-        _ => None,
+fn request_type(method: Method) -> Option<String> {
+    use Method::{Alarm, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Range};
+
+    let name = method.name();
+    match method {
+        Compact => Some("Compaction".to_owned()),
+        Range | Put | DeleteRange | LeaseGrant | LeaseRevoke | Alarm => Some(name.to_owned()),
+        _ if method.service() != "etcdserverpb.Auth" => None,
+        _ if name.starts_with("Auth") => Some(name.to_owned()),
+        _ => Some(format!("Auth{name}")),
     }
 }
 
-fn stream_name(path: &str) -> Option<&'static str> {
-    match path {
-        "/etcdserverpb.Watch/Watch" => Some("watch"),
-        "/etcdserverpb.Lease/LeaseKeepAlive" => Some("lease-keepalive"),
+fn stream_name(method: Method) -> Option<&'static str> {
+    match method {
+        Method::Watch => Some("watch"),
+        Method::LeaseKeepAlive => Some("lease-keepalive"),
         _ => None,
     }
 }
@@ -172,14 +162,14 @@ fn stream_name(path: &str) -> Option<&'static str> {
 #[test]
 fn requests_have_the_types_of_etcd() {
     for (method, expected) in [
-        ("KV/Put", Some("Put")),
-        ("KV/Compact", Some("Compaction")),
-        ("KV/Txn", None),
-        ("Auth/Authenticate", Some("Authenticate")),
-        ("Auth/AuthEnable", Some("AuthEnable")),
-        ("Auth/UserAdd", Some("AuthUserAdd")),
-        ("Maintenance/Status", None),
+        (Method::Put, Some("Put")),
+        (Method::Compact, Some("Compaction")),
+        (Method::Txn, None),
+        (Method::Authenticate, Some("Authenticate")),
+        (Method::AuthEnable, Some("AuthEnable")),
+        (Method::UserAdd, Some("AuthUserAdd")),
+        (Method::Status, None),
     ] {
-        assert_eq!(request_type(&format!("/etcdserverpb.{method}")).as_deref(), expected);
+        assert_eq!(request_type(method).as_deref(), expected);
     }
 }

@@ -3,28 +3,27 @@
 
 use std::time::Instant;
 
+use metastore_proto::calls::Method;
 use tonic::Code;
 
 use super::{CallMetrics, METRICS};
 
 /// A call from its start to its end. One that is dropped earlier was given up by its client.
 pub struct InnerCall {
-    /// `None` if there is no such method.
-    metrics: Option<&'static CallMetrics>,
+    metrics: &'static CallMetrics,
     begun: Instant,
     status: Code,
 }
 
 impl InnerCall {
-    /// A call with this path begins.
-    pub fn begin(path: &str) -> InnerCall {
-        let metrics = METRICS.call_started(path);
+    pub fn begin(method: Method) -> InnerCall {
+        let metrics = METRICS.call_started(method);
         InnerCall { metrics, begun: Instant::now(), status: Code::Cancelled }
     }
 
     /// A message of the answer was read. Nobody reads on after the only one.
     pub fn received(&mut self) {
-        if self.metrics.is_some_and(|metrics| metrics.has_one_answer) {
+        if self.metrics.has_one_answer {
             self.status = Code::Ok;
         }
     }
@@ -37,8 +36,6 @@ impl InnerCall {
 
 impl Drop for InnerCall {
     fn drop(&mut self) {
-        if let Some(metrics) = self.metrics {
-            metrics.ended(self.status as usize, self.begun.elapsed());
-        }
+        self.metrics.ended(self.status as usize, self.begun.elapsed());
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use conventions::WAITING_METHODS;
+use metastore_proto::calls::{Method, Property};
 use parking_lot::Mutex;
 use prometheus::proto::{Metric, MetricFamily};
 use thread_group::Local;
@@ -61,7 +61,8 @@ impl Sample {
 
         let calls = series("grpc_server_handling_seconds");
         let calls = calls.filter(|it| has_label(it, "grpc_type", &["unary"]));
-        let prompt = calls.clone().filter(|it| !has_label(it, "grpc_method", &WAITING_METHODS));
+        let waiting: Vec<_> = Method::with(Property::Waits).map(Method::name).collect();
+        let prompt = calls.clone().filter(|it| !has_label(it, "grpc_method", &waiting));
 
         Sample {
             time: Instant::now(),

@@ -1,6 +1,7 @@
 //! The slow and the failed requests of the last minute.
 
 use conventions::duration;
+use metastore_proto::calls::{Method, Property};
 
 use super::{CALLS, Found, Kind, Report, SYNCS};
 use crate::metrics::{Metrics, label};
@@ -11,20 +12,6 @@ const CALL_SECONDS: f64 = 0.25;
 /// On a quiet member, a single slow call would be more than 1 of 100.
 const SLOW_COUNT_MIN: f64 = 3.0;
 const LEADERS_PER_HOUR: f64 = 3.0;
-
-/// The calls that should be quick, and should succeed. Others wait for a lock, hash a password,
-/// read all data, or belong to the survey.
-const DATA_CALLS: [&str; 9] = [
-    "Range",
-    "Put",
-    "DeleteRange",
-    "Txn",
-    "LeaseGrant",
-    "LeaseRevoke",
-    "BatchPut",
-    "BatchGet",
-    "BatchDelete",
-];
 
 const HANDLED: &str = "grpc_server_handled_total";
 
@@ -43,7 +30,7 @@ fn find_delays(Report { name, read, .. }: &Report, recent: &Metrics, found: &mut
         found.add(Kind::SlowDisk, what, "docs/operations/slow-disk.md");
     }
 
-    for method in DATA_CALLS {
+    for method in data_calls() {
         let label = format!("grpc_method=\"{method}\"");
         if let Some(seconds) = slow_quantile(recent, CALLS, &label, CALL_SECONDS) {
             let what =
@@ -62,6 +49,11 @@ fn find_delays(Report { name, read, .. }: &Report, recent: &Metrics, found: &mut
             "The network is slow, or the members lack processor time.",
         );
     }
+}
+
+/// Other calls wait for a lock, hash a password, read all data, or belong to the survey.
+fn data_calls() -> impl Iterator<Item = &'static str> {
+    Method::with(Property::Data).map(Method::name)
 }
 
 /// The time within which 99 of 100 observations end, if that is above the limit.
@@ -115,7 +107,7 @@ fn find_errors(name: &str, recent: &Metrics, found: &mut Found) {
                 "The alarm CORRUPT was active: docs/operations/monitoring.md#alarms",
             ),
             "Internal" => (Kind::Other, "The log of the member says why."),
-            _ if !DATA_CALLS.contains(&method) => continue,
+            _ if !data_calls().any(|it| it == method) => continue,
             "Unavailable" | "DeadlineExceeded" => (
                 Kind::Timeouts,
                 "There was no leader, or the member is slow: docs/operations/slow-disk.md",

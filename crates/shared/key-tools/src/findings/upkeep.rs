@@ -113,8 +113,10 @@ fn find_files(Report { name, metrics, baseline, .. }: &Report, found: &mut Found
 }
 
 fn find_in_metrics(name: &str, metrics: &Metrics, now_seconds: f64, found: &mut Found) {
-    for state in ["failing", "overdue"] {
-        let count = metrics.value(&format!("metastore_backups_{state}")).unwrap_or(0.0);
+    let states =
+        [("failing", "metastore_backups_failing"), ("overdue", "metastore_backups_overdue")];
+    for (state, metric) in states {
+        let count = metrics.value(metric).unwrap_or(0.0);
         if count > 0.0 {
             let noun = if count > 1.0 { "keyspaces" } else { "keyspace" };
             found.add(

@@ -2,15 +2,17 @@
 
 use std::time::Instant;
 
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use testkit::Member;
 use testkit::PATIENCE;
 use testkit::client::put;
+use testkit::grpc::{Call, Connection};
 use testkit::http1::get;
 use testkit::http1::send;
-use testkit::metrics::{metric, value};
+use testkit::metrics::{metric, samples, value};
 use testkit::ports::free_ports;
 use tokio_stream::StreamExt as _;
 
@@ -225,4 +227,32 @@ async fn a_request_that_is_cancelled_before_its_answer_is_counted() {
         () = reaches("grpc_server_started_total", "", 2.0) => {}
     }
     reaches("grpc_server_handled_total", r#"grpc_code="Canceled","#, 1.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_method_in_the_table_has_a_handler_and_is_counted() {
+    let member = Member::start(&[]);
+    let port = member.client_port;
+    let connection =
+        Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await.expect("connect");
+
+    for method in Method::ALL {
+        // No request can be decoded from this, so none has an effect.
+        let requests = vec![bytes::Bytes::from_static(&[0xff])];
+        let path = method.path().to_owned();
+        let reply =
+            connection.call(&Call { path, requests, responses_max: 1, ..Call::default() }).await;
+        assert!(!reply.text.starts_with("unknown "), "{method:?}: {reply:?}");
+    }
+
+    let is_counted = |metrics: &str, method: &Method| {
+        let labels = [method.name(), method.service()].map(|it| format!("=\"{it}\""));
+        let mut ended = samples(metrics).filter(|it| it.0.starts_with("grpc_server_handled_total"));
+        ended.any(|(name, count)| count > 0.0 && labels.iter().all(|label| name.contains(label)))
+    };
+    testkit::eventually("all methods are counted", async || {
+        let metrics = get(port, "/metrics").1;
+        Method::ALL.iter().all(|method| is_counted(&metrics, method))
+    })
+    .await;
 }

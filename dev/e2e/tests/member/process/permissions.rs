@@ -12,9 +12,9 @@ mod keyspaces;
 mod requests;
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
-use prost_reflect::DescriptorPool;
 use testkit::Member;
 use testkit::grpc::{Call, Connection, Reply};
 
@@ -67,36 +67,9 @@ async fn check(port: u16, caller: &'static Caller, token: Option<Bytes>) -> usiz
     count
 }
 
-/// MetaStore's own services, which the descriptors do not contain.
-const OWN_SERVICES: [(&str, &str); 6] = [
-    ("Clients", include_str!("../../../../../crates/client/metastore-proto/proto/clients.proto")),
-    ("Repairs", include_str!("../../../../../crates/client/metastore-proto/proto/repairs.proto")),
-    ("Regions", include_str!("../../../../../crates/client/metastore-proto/proto/regions.proto")),
-    (
-        "Keyspaces",
-        include_str!("../../../../../crates/client/metastore-proto/proto/keyspaces.proto"),
-    ),
-    ("Batch", include_str!("../../../../../crates/client/metastore-proto/proto/batch.proto")),
-    ("Upgrade", include_str!("../../../../../crates/client/metastore-proto/proto/upgrade.proto")),
-];
-
 /// The paths of all methods.
 fn methods() -> Vec<String> {
-    let pool = DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated");
-    let paths = pool.services().flat_map(|service| {
-        let path = |method: prost_reflect::MethodDescriptor| {
-            format!("/{}/{}", service.full_name(), method.name())
-        };
-        service.methods().map(path).collect::<Vec<_>>()
-    });
-    let own = OWN_SERVICES.into_iter().flat_map(|(service, file)| {
-        let methods =
-            file.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
-        methods.map(move |method| format!("/metastore.v1.{service}/{method}"))
-    });
-    let own: Vec<String> = own.collect();
-    assert!(own.len() >= 5, "{own:?}");
-    paths.chain(own).collect()
+    Method::ALL.iter().map(|method| method.path().to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

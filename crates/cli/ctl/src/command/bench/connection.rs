@@ -47,15 +47,15 @@ impl Connection for ClusterConnection {
     type Watchers = ClusterWatchers;
 
     async fn call<M: Wire, R: Wire>(&self, method: Method, request: M) -> Result<R, Error> {
-        if method.path != Method::REVOKE.path {
+        if method != Method::LeaseRevoke {
             self.check_interruption().await?;
         }
 
-        let path = || PathAndQuery::from_static(method.path);
+        let path = || PathAndQuery::from_static(method.path());
         let send = |channel, request| async move {
             ready(channel).await?.unary(request, path(), ProstCodec::default()).await
         };
-        self.client.call(rpc(method), request, send).await.map_err(Error::new)
+        self.client.call(Rpc::of(method), request, send).await.map_err(Error::new)
     }
 
     async fn open<M: Wire, R: Wire>(
@@ -64,7 +64,7 @@ impl Connection for ClusterConnection {
         first: M,
         is_last: bool,
     ) -> Result<ClusterStream<M, R>, Error> {
-        let path = || PathAndQuery::from_static(method.path);
+        let path = || PathAndQuery::from_static(method.path());
         let open = |channel, request: Request<M>| async move {
             let (requests, mut receiver) = unbounded_channel();
             let requests = (!is_last).then_some(requests);
@@ -74,7 +74,7 @@ impl Connection for ClusterConnection {
             let responses = grpc.streaming(request, path(), ProstCodec::default()).await?;
             Ok(responses.map(|responses| ClusterStream { requests, responses }))
         };
-        self.client.call(rpc(method), first, open).await.map_err(Error::new)
+        self.client.call(Rpc::of(method), first, open).await.map_err(Error::new)
     }
 
     async fn watch(&self, watchers: Vec<WatchCreateRequest>) -> Result<ClusterWatchers, Error> {
@@ -123,10 +123,6 @@ impl Watchers for ClusterWatchers {
     async fn events(&mut self) -> Result<usize, Error> {
         self.0.next().await.expect("there is a watcher, and its stream has no end")
     }
-}
-
-fn rpc(method: Method) -> Rpc {
-    if method.is_repeatable { Rpc::repeatable(method.path) } else { Rpc::once(method.path) }
 }
 
 async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {

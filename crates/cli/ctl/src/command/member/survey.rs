@@ -104,7 +104,7 @@ pub(super) async fn active_level(cluster: &Cluster) -> Result<u64, Failure> {
 /// An empty response if the member is etcd, or of a release without the service.
 pub(super) fn or_default<T: Default>(response: Result<T, Failure>) -> Result<T, Failure> {
     match response {
-        Err(failure) if failure.message().contains("unknown service") => Ok(T::default()),
+        Err(failure) if failure.is_unknown_call() => Ok(T::default()),
         response => response,
     }
 }

@@ -154,7 +154,7 @@ impl ClusterApi {
             repair: store.own_repair().borrow().clone(),
             is_learner: store.is_learner(),
             is_standby: store.is_standby(),
-            is_fenced: store.is_fenced() || store.awaits_admission(),
+            is_fenced: store.has_wrong_data() || store.is_fenced(),
             data_age: store.data_age(),
             connected: members.filter(|peer| store.is_connected(*peer)).collect(),
             in_other_clusters: store.peers_in_other_clusters(),

@@ -224,10 +224,10 @@ impl WatchState {
     }
 
     fn check_fence(&self) -> Result<()> {
-        if self.api.store.awaits_admission() {
+        if self.api.store.is_fenced() {
             return Err(EtcdError::NoLeader);
         }
-        if self.api.is_fenced() { Err(EtcdError::Corrupt) } else { Ok(()) }
+        if self.api.has_wrong_data() { Err(EtcdError::Corrupt) } else { Ok(()) }
     }
 
     fn step(&mut self, outbox: &mut Outbox) -> Result<()> {

@@ -10,7 +10,7 @@ use crate::{EtcdError, KeyspaceApi, Result};
 impl KeyspaceApi {
     /// Whether the member has started, and is not fenced. It stays ready when it loses its quorum.
     pub fn is_ready(&self) -> bool {
-        self.shared.ready.initialized() && !self.store.awaits_admission()
+        self.shared.ready.initialized() && !self.store.is_fenced()
     }
 
     /// Waits until the member is ready. Cancel safe.

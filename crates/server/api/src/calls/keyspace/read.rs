@@ -25,7 +25,7 @@ use state::mvcc::range::{
 };
 use state::outcome::{RangeOutcome, TxnOutcome};
 use state::txn::collect_read_only;
-use state::view::ReadBudget;
+use state::view::{ReadBudget, Reader};
 use telemetry::metrics::METRICS;
 use telemetry::slow;
 use telemetry::stages::RequestTimes;
@@ -99,23 +99,16 @@ impl KeyspaceApi {
         Ok((outcome, unread))
     }
 
-    /// Reads keys in their order. Short steps need no budget, so that a long list is not begun twice.
+    /// Reads keys in their order: at once if they are few, and otherwise in steps.
     fn read_list<'a>(
         &'a self,
         caller: &'a Caller,
         request: &'a Authorized<Range>,
     ) -> BoxFuture<'a, Result<(RangeOutcome, Unread)>> {
         Box::pin(async move {
-            let (reader, query) = (self.store.reader(request), request.request());
-            let is_resident = reader.keeps_values_resident();
-            let keys_max = if is_resident { INLINE_READ_KEYS } else { INLINE_STORED_LIST_KEYS };
-            if (!is_resident
-                || query.revision > 0 && !reader.view_for(query.revision)?.index().counts_at_once())
-                && let Some(found) = read_within(keys_max, |budget, into| {
-                    collect_range(&reader.within(budget), query, into)
-                })
-            {
-                let (outcome, unread) = with_unread((found?, None));
+            let query = request.request();
+            if let Some(found) = read_short_list(self.store.reader(request), query)? {
+                let (outcome, unread) = with_unread((found, None));
                 self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs))
                     .await?;
                 return Ok((outcome, unread));
@@ -208,6 +201,28 @@ async fn collect(
         }
         tokio::task::yield_now().await;
     }
+}
+
+/// Tries to read a whole list on this thread. `None` means that it must be read in steps.
+fn read_short_list(
+    reader: &Reader,
+    query: &Range,
+) -> Result<Option<Collected<RangeOutcome>>, ReadError> {
+    let is_resident = reader.keeps_values_resident();
+
+    // Steps leave this thread only to read the disk, or to count the keys of an old revision.
+    // Otherwise they are as cheap as this attempt, which a long list would make in vain.
+    if is_resident && !is_slow_to_count(reader, query)? {
+        return Ok(None);
+    }
+
+    let keys_max = if is_resident { INLINE_READ_KEYS } else { INLINE_STORED_LIST_KEYS };
+    read_within(keys_max, |budget, into| collect_range(&reader.within(budget), query, into))
+        .transpose()
+}
+
+fn is_slow_to_count(reader: &Reader, query: &Range) -> Result<bool, ReadError> {
+    Ok(query.revision > 0 && !reader.view_for(query.revision)?.index().counts_at_once())
 }
 
 fn with_unread<T>((found, memory): (Collected<T>, Option<KeysMemory>)) -> (T, Unread) {

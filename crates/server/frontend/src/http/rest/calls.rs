@@ -3,12 +3,12 @@
 use api::limits::memory_budget::MemoryReservation;
 use api::{Caller, Token};
 use bytes::Bytes;
-use http::{HeaderValue, Uri};
+use http::HeaderValue;
+use metastore_proto::calls::{Method, Request as GrpcRequest};
 use metastore_proto::etcdserverpb as pb;
 use state::{KeyspaceId, Revision};
 use tonic::Status;
 
-use super::methods::GrpcRequest;
 use crate::grpc::Services;
 use crate::http::answer::{AnswerMessages, framed, grpc_headers};
 
@@ -49,7 +49,7 @@ impl Calls {
 
     /// A call with one request and one response.
     pub(super) async fn call<R: GrpcRequest>(&self, request: &R) -> Result<R::Response, Status> {
-        let message = self.send(R::PATH, framed(request)?).await?.next_as().await?;
+        let message = self.send(R::METHOD, framed(request)?).await?.next_as().await?;
         message.ok_or_else(|| Status::internal("the answer has no message"))
     }
 
@@ -58,15 +58,15 @@ impl Calls {
         &self,
         request: &R,
     ) -> Result<AnswerMessages, Status> {
-        self.send(R::PATH, framed(request)?).await
+        self.send(R::METHOD, framed(request)?).await
     }
 
-    async fn send(&self, path: &'static str, request: Bytes) -> Result<AnswerMessages, Status> {
+    async fn send(&self, method: Method, request: Bytes) -> Result<AnswerMessages, Status> {
         let mut metadata = grpc_headers();
         if self.needs_leader {
             metadata.insert("hasleader", HeaderValue::from_static("true"));
         }
-        let (method, caller) = (Uri::from_static(path), self.caller.clone());
+        let caller = self.caller.clone();
         AnswerMessages::request(&self.services, method, metadata, request.into(), caller).await
     }
 

@@ -4,13 +4,13 @@ use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use http::StatusCode;
+use metastore_proto::calls::Request as GrpcRequest;
 use metastore_proto::metastore::v1 as own_pb;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::Calls;
 use super::items::json_body;
-use super::methods::GrpcRequest;
 use super::parameters::Parameters;
 use super::{Answer, Problem};
 

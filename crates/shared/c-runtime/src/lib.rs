@@ -1,8 +1,10 @@
-//! Lets a program run on hosts that are older or newer than its C library.
+//! What the programs need of the C library and of [the allocators](allocator), behind safe
+//! functions. [`adapt_to_host`] lets them run on hosts that are older or newer than that library.
 //!
 //! glibc loads the modules that `/etc/nsswitch.conf` names. They are built for the host's version of glibc, and can crash a program
 //! that contains another version.
 
+pub mod allocator;
 #[cfg(target_os = "linux")]
 mod system_calls;
 
