@@ -31,6 +31,7 @@ static TOPICS: &[Topic] = topics![
     "operations/explain.md",
     "operations/install.md",
     "operations/monitoring.md",
+    "operations/older-releases.md",
     "operations/out-of-space.md",
     "operations/regions.md",
     "operations/resize.md",
