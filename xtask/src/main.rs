@@ -11,7 +11,7 @@
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
 //! | `startups` | starts simulated members in every combination of faults |
 //! | `mutants` | searches deliberate bugs with the simulator, and records their seeds; `--replay` runs only those |
-//! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`, `--drill`; see `CONTRIBUTING.md` |
+//! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`, `--drill`; see `dev/README.md` |
 //! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
 //! | `ci` | `lint`, then `test-full` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |

@@ -1,4 +1,4 @@
-//! Runs the selected faults against the server. `CONTRIBUTING.md` lists the variables.
+//! Runs the selected faults against the server. `dev/README.md` lists the variables.
 
 #[test]
 fn no_fault_of_a_file_breaks_a_promise() -> anyhow::Result<()> {

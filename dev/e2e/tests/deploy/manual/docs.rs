@@ -38,6 +38,8 @@ const OTHER_PORTS_ON_PAGES: [u16; 7] = [12379, 12380, 22379, 22380, 32379, 32380
 const BLOCKS: [&str; 3] = ["```sh\n", "```sh on=", "```console"];
 /// The page that sets up the cluster which other procedures start from.
 const CLUSTER_PAGE: &str = "docs/operations/cluster.md";
+const PAGES_OUTSIDE_DOCS: [&str; 4] =
+    ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "dev/README.md"];
 
 /// The pages are dealt out to several tests, which run in parallel. `PAGE=docs/api.md` selects one page.
 macro_rules! parts {
@@ -141,13 +143,11 @@ fn a_block_that_could_reach_the_real_machine_or_another_one_is_rejected() {
     }
 }
 
-/// The Markdown files of the root and of `docs`.
+/// The Markdown files of `docs`, and [`PAGES_OUTSIDE_DOCS`].
 fn pages() -> Vec<PathBuf> {
     let mut pages: Vec<PathBuf> = Vec::new();
     let mut folders = vec![checkout().join("docs")];
-    pages.extend(
-        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|page| checkout().join(page)),
-    );
+    pages.extend(PAGES_OUTSIDE_DOCS.map(|page| checkout().join(page)));
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).expect("a folder of pages") {
             let path = entry.expect("a page").path();
