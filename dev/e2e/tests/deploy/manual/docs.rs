@@ -38,8 +38,8 @@ const OTHER_PORTS_ON_PAGES: [u16; 7] = [12379, 12380, 22379, 22380, 32379, 32380
 const BLOCKS: [&str; 3] = ["```sh\n", "```sh on=", "```console"];
 /// The page that sets up the cluster which other procedures start from.
 const CLUSTER_PAGE: &str = "docs/operations/cluster.md";
-const PAGES_OUTSIDE_DOCS: [&str; 4] =
-    ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "dev/README.md"];
+const PAGES_OUTSIDE_DOCS: [&str; 5] =
+    ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "dev/README.md", "dev/release.md"];
 
 /// The pages are dealt out to several tests, which run in parallel. `PAGE=docs/api.md` selects one page.
 macro_rules! parts {
