@@ -63,6 +63,8 @@ pub struct MemoryUsage {
     /// Otherwise the data is never the cause.
     pub is_large: bool,
     pub has_garbage: bool,
+    /// The engine keeps all values in memory.
+    pub is_resident: bool,
     /// The price of deleting all keys that have a lease.
     pub leased_bytes: u64,
     /// Members of an older release may use so much more for the same keys, unless they are full.
@@ -181,12 +183,14 @@ impl MemoryPlanner {
         COMPACTION_BYTES.clamp(reserve_bytes / COMPACTION_PARTS, reserve_bytes / 4 * 3)
     }
 
-    /// The use beyond which no new data is accepted. The end of leases needs the same buffers as
-    /// any deletion, unless they have few keys.
-    fn used_bytes_max(&self, leased_bytes: u64) -> u64 {
+    /// The use beyond which no new data is accepted. With RocksDB, the end of leases needs the same
+    /// buffers as any deletion, unless they have few keys.
+    fn used_bytes_max(&self, usage: MemoryUsage) -> u64 {
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
-        let buffer_bytes = self.compaction_bytes().min(reserve_bytes / 2 + leased_bytes);
-        limit_bytes.saturating_sub(leased_bytes + buffer_bytes.max(reserve_bytes / 2))
+        let written_bytes = if usage.is_resident { 0 } else { usage.leased_bytes };
+
+        let buffer_bytes = self.compaction_bytes().min(reserve_bytes / 2 + written_bytes);
+        limit_bytes.saturating_sub(usage.leased_bytes + buffer_bytes.max(reserve_bytes / 2))
     }
 
     pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
@@ -219,7 +223,7 @@ impl MemoryPlanner {
         // A reservation need not be in use, so it does not end an alarm.
         let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
         let lasting_bytes = used_bytes.saturating_sub(if is_full { 0 } else { traffic_bytes });
-        let used_bytes_max = self.used_bytes_max(usage.leased_bytes);
+        let used_bytes_max = self.used_bytes_max(usage);
         let fitted_bytes = self.fitted_bytes.get_or_insert(data_bytes.min(capacity_bytes));
         if lasting_bytes <= limit_bytes - reserve_bytes {
             *fitted_bytes = data_bytes;
@@ -258,6 +262,16 @@ mod tests {
 
     fn usage(used_bytes: u64, data_bytes: u64) -> MemoryUsage {
         MemoryUsage { used_bytes, data_bytes, is_large: data_bytes > 350, ..MemoryUsage::default() }
+    }
+
+    #[test]
+    fn only_an_engine_with_files_keeps_more_buffers_for_the_end_of_leases() {
+        let room = |is_resident| {
+            let usage = MemoryUsage { leased_bytes: 35 << 20, is_resident, ..usage(314 << 20, 0) };
+            planner(384 << 20, 48 << 20).plan(0, usage)
+        };
+
+        assert_eq!([true, false].map(room), [Enough, Scarce]);
     }
 
     #[test]

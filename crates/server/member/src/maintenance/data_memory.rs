@@ -168,6 +168,7 @@ impl DataMemory {
             data_bytes,
             is_large: data_bytes + leased_bytes > capacity.warning_bytes(),
             has_garbage: handle.reader().inspect(|published| published.has_garbage),
+            is_resident,
             leased_bytes,
             older_keys_bytes: used_bytes / 100 * older.percent,
             older_history_bytes: superseded * older.version_bytes,
