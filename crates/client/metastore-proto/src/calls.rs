@@ -4,7 +4,8 @@
 //! Name(request) -> response: shape, retry, [properties], paths of the JSON gateway below /v3/;
 //! ```
 //!
-//! A request type names one method. A row has no types if an earlier method has its request.
+//! `calls/row.rs` explains the columns. A request type names one method. A row has no types if an earlier
+//! method has its request.
 //!
 //! This module is not part of the stable API.
 
@@ -148,18 +149,18 @@ row::methods! {
     }
     "metastore.v1.Regions" {
         RegionStatus(own::RegionStatusRequest) -> own::RegionStatusResponse:
-            Unary, Local, [WithoutQuorum];
+            Unary, Local, [Waits, WithoutQuorum];
         RegionPrefer(own::RegionPreferRequest) -> own::RegionPreferResponse: Unary, Repeatable, [];
         StandbyAdd: Unary, Once, [];
         PlaceAdd: Unary, Once, [];
         MemberDemote(own::MemberDemoteRequest) -> pb::MemberListResponse: Unary, Repeatable, [];
-        Recover(own::RecoverRequest) -> own::RecoverResponse: Unary, Local, [WithoutQuorum];
+        Recover(own::RecoverRequest) -> own::RecoverResponse: Unary, Local, [Waits, WithoutQuorum];
     }
     "metastore.v1.Repairs" {
         RepairAllow(own::RepairAllowRequest) -> own::RepairAllowResponse: Unary, Once, [];
     }
     "metastore.v1.Upgrade" {
-        UpgradeStatus(own::UpgradeStatusRequest) -> own::UpgradeResponse: Unary, Repeatable, [];
-        UpgradeFinalize(own::UpgradeFinalizeRequest) -> own::UpgradeResponse: Unary, Repeatable, [];
+        UpgradeStatus(own::UpgradeStatusRequest) -> own::UpgradeResponse: Unary, Repeatable, [Waits];
+        UpgradeFinalize(own::UpgradeFinalizeRequest) -> own::UpgradeResponse: Unary, Repeatable, [Waits];
     }
 }

@@ -93,6 +93,7 @@ fn rules_dashboard_diagnosis_commands_and_console_use_metrics_that_members_have(
         let all = cluster.iter().map(|member| http1::get(member.client_port, "/metrics").1);
         Some(all.collect::<String>()).filter(|all| all.contains("metastore_keyspace_backup_"))
     });
+    let metrics = metrics + &metrics_with_tls_files(&folder.path().join("pki"));
     let has = |name: &str| {
         let name = name.strip_suffix("_bucket").unwrap_or(name);
         metrics.contains(&format!("# TYPE {name} "))
@@ -113,6 +114,15 @@ fn rules_dashboard_diagnosis_commands_and_console_use_metrics_that_members_have(
 
     let missing: Vec<&str> = names.into_iter().filter(|name| !has(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+fn metrics_with_tls_files(folder: &Path) -> String {
+    write_certificates(folder);
+
+    let flags = [("cert", "crt"), ("key", "key")]
+        .map(|(flag, ending)| format!("--peer-{flag}-file={}/peer.{ending}", folder.display()));
+    let cluster = Setup::new().peer_tls().flags(flags).start_cluster(1);
+    http1::get(cluster[0].client_port, "/metrics").1
 }
 
 /// What stands between quotes in the Rust files below this path, without their tests.

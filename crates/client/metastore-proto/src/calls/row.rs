@@ -30,7 +30,7 @@ pub enum Property {
     /// It never writes, and its response may be large. A member may break that off with an error
     /// that clients retry.
     LargeRead,
-    /// It waits on purpose, so its time is no latency.
+    /// It waits on purpose, as for a lock or a silent member, so its time is no latency.
     Waits,
     /// A learner serves it. A learner cannot confirm that its data is the newest, so a read must be
     /// serializable.
