@@ -150,7 +150,13 @@ fn check_value(key: Key, value: &str) -> Result<()> {
 fn is_proxy(value: &str) -> bool {
     // With a typo in the scheme, the scheme would be taken for the host and the rest for a path.
     let has_no_path = |url: Uri| url.path() == "/" && is_endpoint(&url.to_string());
-    Proxy::parse(value).is_some_and(|proxy| has_no_path(proxy.url))
+
+    // Before a login, it would become a part of that.
+    let rest = value.split_once("://").map_or(value, |(_, rest)| rest).to_ascii_lowercase();
+    let has_stray_scheme =
+        ["http:/", "http/", "https:/", "https/"].iter().any(|it| rest.starts_with(it));
+
+    !has_stray_scheme && Proxy::parse(value).is_some_and(|proxy| has_no_path(proxy.url))
 }
 
 fn is_endpoint(value: &str) -> bool {
@@ -216,6 +222,8 @@ mod tests {
             ("AWS_PROXY_URL", "http://gate:99999"),
             ("AWS_PROXY_URL", "http:/gate:3128"),
             ("AWS_PROXY_URL", "http//gate:3128"),
+            ("AWS_PROXY_URL", "http:/ada:secret@gate:3128"),
+            ("AWS_PROXY_URL", "http://http://ada:secret@gate:3128"),
             ("AWS_PROXY_URL", "http://http://gate:3128"),
             ("AWS_ALLOW_HTTP", "maybe"),
             ("AWS_REGION", "eu west"),
