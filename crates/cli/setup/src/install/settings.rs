@@ -54,6 +54,8 @@ pub(super) fn new(target: &Target, directory: &Path) -> Result<String> {
          backup-writer: member\n\n\
          client-crl-file: {revoked}\n\
          client-transport-security:\n{}\n\
+         # The other members accept the certificate only from the advertised address.\n\
+         feature-gates: SetMemberLocalAddr=true\n\
          peer-crl-file: {revoked}\n\
          peer-transport-security:\n{}",
         text(&own.name),

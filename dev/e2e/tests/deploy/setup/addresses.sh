@@ -19,3 +19,11 @@ metastore setup cluster ~/six 'm4=fd00::4,m5=[fd00::5]'
 for number in 4 5; do on "$number" metastore setup install ~/six/"m$number.member"; done
 metastore setup client ~/six shop --prefix /shop/
 as ~/six/clients/shop put /shop/a 1
+
+: Members form a cluster at the second addresses of their machines.
+for number in 4 5; do destroy "$number"; done
+machines 4 5
+for number in 4 5; do network_of "$number" address add "10.0.0.1$number/24" dev eth0; done
+metastore setup cluster ~/second m4=10.0.0.14,m5=10.0.0.15
+for number in 4 5; do on "$number" metastore setup install ~/second/"m$number.member"; done
+eventually is_healthy

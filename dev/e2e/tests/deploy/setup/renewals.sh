@@ -59,8 +59,11 @@ writer_goes_on
 
 : A broken file leaves the member serving, and is the first finding.
 key=$TOP/2/etc/metastore/pki/server.key
-first_finding() { metastorectl explain 2>&1 | head -n 1 || true; }
-finds_file() { first_finding | contains 'TLS'; }
+finds_file() {
+    local findings
+    findings=$(metastorectl explain || true)
+    [[ ${findings%%$'\n'*} = *'cannot load its changed TLS files'* ]]
+}
 : >"$key"
 eventually finds_file
 metastorectl --context prod --endpoints https://10.0.0.2:2379 put /shop/broken a
