@@ -59,7 +59,10 @@ pub enum Reason {
     DataWithoutQuorum(String),
     #[error("no member with a quorum responds")]
     NoQuorum,
-    #[error("the cluster has no place for its peer URL: open one with `metastorectl member apply`")]
+    #[error(
+        "the cluster has no place for its peer URL: open one with `metastorectl member apply`. If a listed member \
+         has formed a cluster of its own, stop it, move its data directory away and correct its --initial-cluster"
+    )]
     NoPlace,
     #[error("two clusters list its peer URL: stop the members of the wrong one")]
     TwoClusters,

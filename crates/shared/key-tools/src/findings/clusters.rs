@@ -6,9 +6,10 @@
 use super::members::Members;
 use super::{Found, Kind, Survey, enumerate};
 
-const JOIN: &str = "Save the keys that you need from the wrong cluster. Then stop its members, \
-    move their data directories away, and start them with the `initial-cluster` and \
-    `initial-cluster-token` of the right one: docs/operations/explain.md#different-clusters";
+const JOIN: &str = "Find out which cluster has the data that you need, with `get --consistency s`: \
+    it may be the smaller one. Then stop the members of the other, move their data directories \
+    away, and start them with the `initial-cluster` and `initial-cluster-token` of the right one: \
+    docs/operations/explain.md#different-clusters";
 
 /// Finds the members whose processes run in another cluster than the one that lists them.
 pub(super) fn find_members(survey: &Survey, members: &Members<'_>, found: &mut Found) {
