@@ -96,12 +96,15 @@ impl Failure {
     fn refused_by(self, error: &Error) -> Failure {
         let Error::Refused { reason, message } = error else { return self };
 
-        // These texts are those of gRPC, which the client has no reason for.
-        let is_too_large = message.contains("message larger than max");
+        // The client has no reason for these texts.
+        let reason = Some(match message {
+            _ if message.contains("message larger than max") => Reason::RequestTooLarge,
+            _ if message.contains("authentication failed") => Reason::AuthFailed,
+            _ => *reason,
+        });
         let is_unknown_call =
             ["unknown service", "unknown method"].iter().any(|it| message.starts_with(it));
 
-        let reason = Some(if is_too_large { Reason::RequestTooLarge } else { *reason });
         Failure { reason, is_unknown_call, ..self }
     }
 
@@ -263,6 +266,7 @@ fn a_failure_keeps_its_reason_when_its_text_changes() {
     assert!(
         failure("grpc: received message larger than max (9 vs. 8)").is(Reason::RequestTooLarge)
     );
+    assert!(failure("auth: authentication failed, password was given").is(Reason::AuthFailed));
     assert!(failure("unknown service metastore.v1.Batch").is_unknown_call());
     assert!(!Failure::error("a key: permission denied").is(Reason::PermissionDenied));
 }

@@ -30,7 +30,7 @@ pub use conventions::progress::{Progress, Unit};
 pub use conventions::{Table, size};
 use json::Named;
 pub(crate) use quote::ESCAPES;
-pub use quote::{printable, quoted, shown, shown_json};
+pub use quote::{printable, quoted, shown, shown_bytes, shown_json};
 pub use terminal::{say, say_part};
 pub use value::inline_value;
 

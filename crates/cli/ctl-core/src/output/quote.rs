@@ -28,6 +28,11 @@ pub fn shown(bytes: &[u8]) -> Cow<'_, str> {
     if *IS_TERMINAL { printable(bytes).into() } else { String::from_utf8_lossy(bytes) }
 }
 
+/// The same for the outputs of etcdctl, which passes on bytes that are not UTF-8.
+pub fn shown_bytes(bytes: &[u8]) -> Cow<'_, [u8]> {
+    if *IS_TERMINAL { printable(bytes).into_bytes().into() } else { bytes.into() }
+}
+
 /// Without quotes, a quote and a backslash need no escape.
 pub fn printable(bytes: &[u8]) -> String {
     escaped(bytes, &ESCAPES[2..])

@@ -135,8 +135,12 @@ async fn add_if_missing(cluster: &Cluster, request: impl Call) -> Result<bool, F
 /// Changes users or roles, and prints `line`. The answer has only a header.
 pub(super) async fn change(
     context: &Context,
-    line: String,
+    line: impl AsRef<[u8]>,
     request: impl Call<Response: Named>,
 ) -> Result<(), Failure> {
-    context.output()?.answer(&context.call(request).await?, |text| text.line(line), |_| ())
+    context.output()?.answer(
+        &context.call(request).await?,
+        |text| text.bytes(line.as_ref()),
+        |_| (),
+    )
 }

@@ -238,7 +238,7 @@ impl Report {
         if member.status.is_none() {
             for page in PAGES.into_iter().filter(|_| member.has_answered()) {
                 let answer = http::fetch_unchecked(context, endpoint, page).await;
-                self.answer(&title(page), answer.map(|page| without_keys(&page)));
+                self.answer(&title(page), answer.map(|page| without_secrets(&page)));
             }
             return;
         }
@@ -255,20 +255,22 @@ impl Report {
                 }
                 // etcd and older members do not have all of them.
                 Err(failure) if failure.message().contains(": 404 ") => {}
-                answer => self.answer(&title(page), answer.map(|page| without_keys(&page))),
+                answer => self.answer(&title(page), answer.map(|page| without_secrets(&page))),
             }
         }
     }
 }
 
-/// The metrics name the beginnings of keys with the most requests.
-fn without_keys(page: &str) -> String {
+/// The metrics name the beginnings of keys with the most requests, and the settings have the token.
+fn without_secrets(page: &str) -> String {
+    let secrets = ["metastore_prefix_requests_total{", "initial-cluster-token:"];
     let lines = page.split_inclusive('\n');
-    lines.filter(|line| !line.starts_with("metastore_prefix_requests_total{")).collect()
+    lines.filter(|line| !secrets.iter().any(|secret| line.starts_with(secret))).collect()
 }
 
 #[test]
-fn a_report_has_no_beginnings_of_keys() {
+fn a_report_has_no_beginnings_of_keys_and_no_token() {
     let page = "a 1\nmetastore_prefix_requests_total{prefix=\"customers/ada/\"} 64\nb 2\n";
-    assert_eq!(without_keys(page), "a 1\nb 2\n");
+    assert_eq!(without_secrets(page), "a 1\nb 2\n");
+    assert_eq!(without_secrets("name: \"a\"\ninitial-cluster-token: \"b\"\n"), "name: \"a\"\n");
 }

@@ -7,7 +7,7 @@ use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::exactly;
 use ctl_core::options::{parse_lease_id, seconds};
-use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted, shown};
+use ctl_core::output::{Format, Output, Text, json, lease_id, print_line, quoted, shown_bytes};
 use metastore_client::Rpc;
 use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
@@ -126,18 +126,21 @@ async fn time_to_live(context: &Context, id: i64, keys: bool) -> Result<(), Fail
         let fields = format!(r#""id":{id},"ttl":{ttl},"granted-ttl":{granted},"keys":{keys}"#);
         return print_json(answer.header, fields);
     }
-    let attached = list(answer.keys.iter().map(|key| shown(key)));
-    let attached = if keys { format!(", attached keys({attached})") } else { String::new() };
+    let attached: Vec<_> = answer.keys.iter().map(|key| shown_bytes(key)).collect();
+    let attached = [b", attached keys([", &attached.join(&b' ')[..], b"])"].concat();
     let line = match (granted, ttl) {
-        (0, -1) => format!("lease {id:016x} already expired"),
-        _ => format!("lease {id:016x} granted with TTL({granted}s), remaining({ttl}s){attached}"),
+        (0, -1) => format!("lease {id:016x} already expired").into_bytes(),
+        _ => {
+            let times = format!("lease {id:016x} granted with TTL({granted}s), remaining({ttl}s)");
+            [times.as_bytes(), if keys { &attached } else { b"" }].concat()
+        }
     };
     let fields = |text: &mut Text| {
         add_fields(text, output, id, ttl);
         text.field("GrantedTTL", granted);
         answer.keys.iter().for_each(|key| text.field("Key", quoted(key)));
     };
-    output.answer(&answer, |text| text.line(line), fields)
+    output.answer(&answer, |text| text.bytes(&line), fields)
 }
 
 async fn leases(context: &Context) -> Result<(), Failure> {

@@ -110,6 +110,10 @@ impl<'a> Run<'a> {
         let deleted = self.cluster.client.delete(KeyRange::prefix(self.prefix)).await;
         let revision = deleted.map_err(|error| Failure::from(error).advise(advice))?.revision;
 
+        // A compaction takes the history of all other clients too.
+        if self.interruption.has_arrived() {
+            return Ok(());
+        }
         if cleanup.auto_compact {
             self.cluster.call(pb::CompactionRequest { revision, physical: true }).await?;
         }

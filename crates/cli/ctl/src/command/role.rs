@@ -7,7 +7,7 @@ use conventions::prefix_end;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::{bytes, exactly, text};
-use ctl_core::output::{Output, Text, quoted, shown};
+use ctl_core::output::{Output, Text, quoted, shown_bytes};
 use key_tools::who_can::grants;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
@@ -132,30 +132,30 @@ fn add_simple(text: &mut Text, role: &str, permissions: &[Permission]) {
         text.line(title);
         if role == "root" && permissions.is_empty() {
             // Everything is allowed, although no permission is stored.
-            text.line(format_args!("\t{}", bounds(b"", OPEN_END)));
+            text.bytes(&[b"\t", &bounds(b"", OPEN_END)[..]].concat());
         }
         for permission in permissions.iter().filter(|permission| grants(permission, kind)) {
-            text.line(format_args!("\t{}", range_text(permission)));
+            text.bytes(&[b"\t", &range_text(permission)[..]].concat());
         }
     }
 }
 
-fn range_text(permission: &Permission) -> String {
+fn range_text(permission: &Permission) -> Vec<u8> {
     let (key, end) = (&permission.key, &permission.range_end);
-    let key_text = shown(key);
+    let key_text = shown_bytes(key);
     if end.is_empty() {
         return key_text.into_owned();
     }
+
     let is_prefix = !key.is_empty() && prefix_end(key) == *end;
-    let prefix = if is_prefix { format!(" (prefix {key_text})") } else { String::new() };
-    format!("{}{prefix}", bounds(key, end))
+    let prefix = if is_prefix { [b" (prefix ", &*key_text, b")"].concat() } else { Vec::new() };
+    [bounds(key, end), prefix].concat()
 }
 
-fn bounds(key: &[u8], end: &[u8]) -> String {
-    let (key, end_text) = (shown(key), shown(end));
+fn bounds(key: &[u8], end: &[u8]) -> Vec<u8> {
     match end == OPEN_END {
-        true => format!("[{key}, <open ended>"),
-        false => format!("[{key}, {end_text})"),
+        true => [b"[", &*shown_bytes(key), b", <open ended>"].concat(),
+        false => [b"[", &*shown_bytes(key), b", ", &shown_bytes(end), b")"].concat(),
     }
 }
 
@@ -229,10 +229,11 @@ async fn revoke(
     let (role, key) = (text(role)?, bytes(key));
     let range = flags.range(key.clone(), arguments.next().map(bytes))?;
     let revoked = match range.end.is_empty() {
-        true => format!("key {}", String::from_utf8_lossy(&key)),
-        false => format!("range {}", bounds(&key, &range.end)),
+        true => [b"key ", &*shown_bytes(&key)].concat(),
+        false => [b"range ", &bounds(&key, &range.end)[..]].concat(),
     };
-    let line = format!("Permission of {revoked} is revoked from role {role}");
+    let line =
+        [b"Permission of ", &revoked[..], b" is revoked from role ", role.as_bytes()].concat();
     let request = pb::AuthRoleRevokePermissionRequest {
         role,
         key: range.key.into(),

@@ -107,3 +107,13 @@ fn an_object_of_kubernetes_is_decoded_only_on_a_terminal() {
     let shown = on_terminal(&member, "get damaged");
     assert!(shown.starts_with("damaged\nk8s\\x00") && is_harmless(&shown), "{shown:?}");
 }
+
+#[test]
+fn a_pipe_gets_bytes_that_are_not_text_unchanged() {
+    let member = member();
+    member.run("role add reader");
+    member.run("role grant-permission reader read --prefix ¿");
+
+    let printed = run(&mut member.command("role get reader"), b"").expect("it runs").stdout;
+    assert!(printed.windows(5).any(|it| it == b", \xc2\xc0)"), "{}", printed.escape_ascii());
+}
