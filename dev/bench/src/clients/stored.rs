@@ -94,7 +94,9 @@ struct Store {
 
 pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<Figure>> {
     let layout = Layout { members: 1, ..THREE_MEMBERS };
-    let deployment = options.start(program, layout).await?;
+    // A periodic check of the files would count for whichever operation it meets.
+    let program = program.clone().with_flag("--corrupt-check-time=0s");
+    let deployment = options.start(&program, layout).await?;
     let values = Values::like_objects(VALUE_BYTES);
     let store = Store::load(&deployment, options.sized(PREFIXES), &values).await.context("load")?;
     let put = move |index| put(format!("/other/{}", index % PREFIX_KEYS).into(), &values);
@@ -117,6 +119,9 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
         done.unwrap_or_else(|late| Err(late.into())).with_context(|| what.clone())?;
         writer.stop()?;
 
+        if matches!(operation, Operation::Compact) {
+            begin_rewriting(&deployment, &open[0]).await.context("begin the rewriting")?;
+        }
         options.settle(&deployment).await?;
         let cpu = deployment.cpu_time()? - cpu_before;
         if matches!(operation, Operation::GetAsUser) {
@@ -131,6 +136,16 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
         figures.push(Figure::milliseconds(format!("{what}: CPU time"), cpu, ratio_max(cpu_max)));
     }
     Ok(figures)
+}
+
+/// MetaStore rewrites its files some time after a compaction, during a later operation. This makes
+/// it begin now. etcd rewrites nothing by itself, so it is not asked to.
+async fn begin_rewriting(deployment: &Deployment, connection: &Connection) -> Result<()> {
+    let (_, metrics) = testkit::http1::get(deployment.leader_metrics_port()?, "/metrics");
+    if metrics.contains("\nmetastore_") {
+        connection.call::<()>(method::DEFRAGMENT, &pb::DefragmentRequest {}).await?;
+    }
+    Ok(())
 }
 
 impl Operation {
