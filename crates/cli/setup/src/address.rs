@@ -34,6 +34,11 @@ impl Member {
             ensure!(names.insert(name), "{name} is listed twice: give each member its own name");
             ensure!(hosts.insert(host), "{host} is listed twice: give each member its own machine");
         }
+
+        // A member's certificate is accepted only from its own address.
+        let ips = members.iter().filter_map(|it| it.host.parse::<IpAddr>().ok());
+        let families: BTreeSet<bool> = ips.map(|ip| ip.is_ipv6()).collect();
+        ensure!(families.len() < 2, "the list mixes IPv4 and IPv6: give all members one kind");
         Ok(members)
     }
 
@@ -123,10 +128,10 @@ fn in_url(host: &str) -> String {
 
 #[test]
 fn names_and_both_kinds_of_addresses_are_read() {
-    let members = Member::parse_list("a=10.0.0.1, b = [FD00::0:2],c=fd00::3,d=DB.example.com,");
+    let members = Member::parse_list("a=fd00::1, b = [FD00::0:2],c=fd00::3,d=DB.example.com,");
     assert_eq!(
         initial_cluster(&members.expect("it is valid")),
-        "a=https://10.0.0.1:2380,b=https://[fd00::2]:2380,c=https://[fd00::3]:2380,\
+        "a=https://[fd00::1]:2380,b=https://[fd00::2]:2380,c=https://[fd00::3]:2380,\
          d=https://db.example.com:2380"
     );
 
@@ -142,6 +147,7 @@ fn names_and_both_kinds_of_addresses_are_read() {
         "-a=db",
         "a=db,a=other",
         "a=db,b=DB",
+        "a=10.0.0.1,b=fd00::2",
     ] {
         assert!(Member::parse_list(list).is_err(), "{list}");
     }
