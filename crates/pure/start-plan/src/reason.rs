@@ -61,7 +61,7 @@ pub enum Reason {
     NoQuorum,
     #[error(
         "the cluster has no place for its peer URL: open one with `metastorectl member apply`. If a listed member \
-         has formed a cluster of its own, stop it, move its data directory away and correct its --initial-cluster"
+         has formed a cluster of its own by mistake, see docs/operations/explain.md#different-clusters"
     )]
     NoPlace,
     #[error("two clusters list its peer URL: stop the members of the wrong one")]
