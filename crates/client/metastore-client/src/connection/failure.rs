@@ -10,6 +10,9 @@ use crate::error::{Error, Reason, Source};
 /// etcd's response to the renewal of a lease while the leader changes, or while its raft loop is late.
 const STALE_LEADER: &str = "not a primary lessor";
 
+/// The header of a member that waits for its startup or a repair, and so begins no request.
+const WAITING: &str = "x-metastore-waiting";
+
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -35,7 +38,10 @@ impl Failure {
             let mut causes = std::iter::successors(Some(source), |error| (*error).source());
             return causes.find_map(proof_of_no_effect).unwrap_or(Failure::Lost);
         }
+
+        let is_waiting = status.metadata().contains_key(WAITING);
         match (Reason::of(status.message()), status.code()) {
+            (_, Code::Unavailable) if is_waiting && endpoints_count > 1 => Failure::WrongMember,
             (Reason::NoLeader, _) => Failure::WrongMember,
             (Reason::NotSupportedForLearner, _) if endpoints_count > 1 => Failure::WrongMember,
             (Reason::Other, Code::Unknown) if status.message() == STALE_LEADER => {
@@ -116,6 +122,15 @@ mod tests {
         let learner = Status::failed_precondition("etcdserver: rpc not supported for learner");
         assert!(Failure::of(&learner, 2).allows(Repeat::Never), "the other one may be no learner");
         assert!(!Failure::of(&learner, 1).allows(Repeat::Never));
+    }
+
+    #[test]
+    fn a_write_that_a_waiting_member_has_rejected_goes_to_another_one() {
+        let mut status = Status::unavailable("this member is fenced");
+        assert!(!Failure::of(&status, 3).allows(Repeat::Never));
+
+        status.metadata_mut().insert(WAITING, "true".parse().expect("it is ASCII"));
+        assert!(Failure::of(&status, 3).allows(Repeat::Never));
     }
 
     #[test]

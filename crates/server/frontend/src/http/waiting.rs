@@ -144,7 +144,11 @@ async fn unavailable(State(check): State<Check>, uri: Uri, headers: HeaderMap) -
         true => tonic::Status::failed_precondition(member::startup::USE_OTHER_MEMBER),
         false => tonic::Status::unavailable(text),
     };
-    crate::grpc::status::response(&status)
+
+    // `Unavailable` alone leaves open whether a write has had its effect.
+    let mut response: Response = crate::grpc::status::response(&status);
+    response.headers_mut().insert("x-metastore-waiting", http::HeaderValue::from_static("true"));
+    response
 }
 
 fn ok() -> Response {
