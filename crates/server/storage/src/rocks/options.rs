@@ -91,7 +91,7 @@ impl RocksOptions {
     /// The size that compactions aim to stay below, in write buffers.
     pub const COMPACTION_BUFFERS: u64 = 8;
 
-    /// `false` on a small volume, which has small buffers.
+    /// `false` on a small volume and in little memory, where the buffers are small.
     pub(super) fn has_full_size_files(&self) -> bool {
         self.write_buffer_bytes >= FILE_BYTES_MAX
     }
@@ -158,7 +158,9 @@ impl RocksOptions {
             let mut options = database.clone();
             let buffers = size(self.write_buffer_bytes);
             options.set_write_buffer_size(size(opening_buffer_bytes));
-            options.set_max_write_buffer_number(4);
+            // A large deletion fills buffers faster than they are flushed. Small buffers belong to
+            // a small member, whose reserve has no room for four of them.
+            options.set_max_write_buffer_number(if self.has_full_size_files() { 4 } else { 2 });
             // A scan opens all of them. With few open files, these are the defaults of RocksDB.
             let files = i32::try_from((self.open_files / 16).clamp(20, LEVEL_0_FILES_MAX))
                 .expect("it is clamped");
