@@ -3,7 +3,7 @@
 
 machines 1 2 3
 
-: A founder is late, and then behind a firewall. The others serve no empty cluster of their own.
+: A founder is late, and later behind a firewall. The others serve no empty cluster of their own.
 firewall() { for port in sport dport; do network_of 3 rule "$1" ipproto tcp "$port" 2380 blackhole; done; }
 metastore setup cluster ~/prod m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3
 install_on 1
@@ -52,7 +52,7 @@ eventually is_healthy
 writer_goes_on
 has_all_writes
 
-: Two members lose their data together. They do not outvote the third, which recovers the cluster.
+: Two members lose their data together. They cannot outvote the third, which recovers the cluster.
 lead 1
 service 2 kill --signal=STOP
 service 3 kill --signal=STOP
