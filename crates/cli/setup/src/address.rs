@@ -51,7 +51,7 @@ impl Member {
 
         let host = host.trim();
         let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
-        let host = match bare.parse::<IpAddr>() {
+        let host = match bare.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
             Ok(ip) if !ip.is_unspecified() && !ip.is_multicast() => ip.to_string(),
             Err(_) if is_host_name(host) => host.to_ascii_lowercase(),
             _ => {
@@ -148,6 +148,7 @@ fn names_and_both_kinds_of_addresses_are_read() {
         "a=db,a=other",
         "a=db,b=DB",
         "a=10.0.0.1,b=fd00::2",
+        "a=::ffff:10.0.0.1,b=fd00::2",
     ] {
         assert!(Member::parse_list(list).is_err(), "{list}");
     }
