@@ -122,7 +122,7 @@ impl<E: CrashingEngine> World<E> {
     fn new(seed: u64, fault: Option<Fault>) -> World<E> {
         let engine = E::new();
         let mut disk = Harness::new(Box::new(engine.clone()));
-        disk.state.set_bounds(Bounds { turn_changes: 3, listed_deletions: 2 });
+        disk.state.set_bounds(Bounds { turn_changes: 3, listed_deletions: 2, ring_bytes: 4096 });
 
         World {
             rng: Rng::with_seed(seed),

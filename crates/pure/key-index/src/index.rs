@@ -296,6 +296,11 @@ impl KeyIndex {
         }
     }
 
+    /// From the next publish on, the trees of recent revisions keep at most about so much memory.
+    pub fn limit_ring(&mut self, bytes: u64) {
+        self.published.limit_ring(bytes);
+    }
+
     /// From now on nobody opens a view below `revision`. Needs a published `revision`.
     ///
     /// # Panics

@@ -191,6 +191,11 @@ impl Applier {
         self.state.set_quota(quota);
     }
 
+    /// See [`State::limit_rings`].
+    pub fn limit_rings(&mut self, bytes: u64) {
+        self.state.limit_rings(bytes);
+    }
+
     /// Until it is told, the applier assumes that memory is short.
     pub fn set_memory_short(&mut self, is_short: bool) {
         self.is_memory_short = is_short;

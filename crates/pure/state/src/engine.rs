@@ -179,6 +179,11 @@ pub trait EngineView: Send + Sync {
         })
     }
 
+    /// The memory that the caches and write buffers of the engine may still take.
+    fn unfilled_cache_bytes(&self) -> u64 {
+        0
+    }
+
     /// The row at `key`.
     ///
     /// # Errors

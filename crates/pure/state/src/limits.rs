@@ -3,7 +3,7 @@
 /// A change counts once more for so many of its bytes, so that a count also bounds the memory.
 const BYTES_PER_CHANGE: u64 = 128;
 
-/// How many changes the applier keeps in its buffers. Tests lower these numbers.
+/// The sizes of the applier's buffers. Tests lower them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// A turn is published after the entry that reaches so many changes.
@@ -11,11 +11,13 @@ pub struct Bounds {
     /// An entry has events for so many deletions, and writes further ones to the engine in steps of
     /// this size.
     pub listed_deletions: u64,
+    /// See [`KeyIndex::limit_ring`](key_index::index::KeyIndex::limit_ring).
+    pub ring_bytes: u64,
 }
 
 impl Default for Bounds {
     fn default() -> Bounds {
-        Bounds { turn_changes: 16_384, listed_deletions: 4096 }
+        Bounds { turn_changes: 16_384, listed_deletions: 4096, ring_bytes: u64::MAX }
     }
 }
 

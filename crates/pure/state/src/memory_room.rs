@@ -9,7 +9,8 @@
 //! allocator reuses them, and the data may grow back to the size that has fitted before.
 //!
 //! A deletion takes memory until it is compacted. It may use all memory but what the applier's
-//! buffers and the compaction need. The price of deleting the leased keys always counts as used.
+//! buffers and the compaction need. The price of deleting the leased keys always counts as used, and
+//! so do the caches of the engine, even while they are empty.
 //!
 //! It does *not* measure, and never stops the applier: a member applies whatever is committed.
 
@@ -58,6 +59,8 @@ pub struct MemoryUsage {
     pub used_bytes: u64,
     /// The part of it that requests and messages have reserved.
     pub traffic_bytes: u64,
+    /// What the caches of the engine may still take. Any read or write can fill them.
+    pub unfilled_bytes: u64,
     /// An estimate, with the garbage.
     pub data_bytes: u64,
     /// Otherwise the data is never the cause.
@@ -164,11 +167,17 @@ impl MemoryPlanner {
     pub fn are_others_filled(&self, usage: MemoryUsage) -> bool {
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
         usage.others.is_some_and(|it| it.is_filled)
-            && usage.used_bytes > limit_bytes - 2 * reserve_bytes
+            && self.used_bytes(usage) > limit_bytes - 2 * reserve_bytes
+    }
+
+    /// The use with full caches. By default they have the size of the reserve. An operator who
+    /// makes them larger may know that they never fill.
+    pub fn used_bytes(&self, usage: MemoryUsage) -> u64 {
+        usage.used_bytes + usage.unfilled_bytes.min(self.limits.reserve_bytes)
     }
 
     fn free_bytes(&self, usage: MemoryUsage) -> u64 {
-        let used_bytes = usage.used_bytes;
+        let used_bytes = self.used_bytes(usage);
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
 
         // The member with the least room decides.
@@ -217,8 +226,8 @@ impl MemoryPlanner {
     }
 
     pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryRoom {
-        let MemoryUsage { used_bytes, traffic_bytes, data_bytes, is_large, has_garbage, .. } =
-            usage;
+        let MemoryUsage { traffic_bytes, data_bytes, is_large, has_garbage, .. } = usage;
+        let used_bytes = self.used_bytes(usage);
         let MemoryLimits { limit_bytes, reserve_bytes, capacity_bytes } = self.limits;
         // A reservation need not be in use, so it does not end an alarm.
         let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
@@ -289,6 +298,23 @@ mod tests {
         ]) {
             assert_eq!(planner.plan(1000 * second, usage(used, data)), room, "at {second} s");
         }
+    }
+
+    #[test]
+    fn empty_caches_leave_no_more_room_than_full_ones() {
+        let room = |used_mib: u64, unfilled_mib: u64| {
+            let mut planner = planner(128 << 20, 16 << 20);
+            let usage = MemoryUsage {
+                unfilled_bytes: unfilled_mib << 20,
+                ..usage(used_mib << 20, 1 << 20)
+            };
+
+            let free_bytes = planner.plan_applying(usage, Prices::WITH_FILES).free_bytes;
+            (planner.plan(0, usage), free_bytes >> 20)
+        };
+
+        assert_eq!([room(113, 0), room(103, 10)], [(Scarce, 3); 2]);
+        assert_eq!([room(103, 0), room(87, 1000)], [(Enough, 13); 2]);
     }
 
     #[test]

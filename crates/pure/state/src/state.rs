@@ -113,6 +113,11 @@ impl State {
         self.bounds = bounds;
     }
 
+    /// Sets [`Bounds::ring_bytes`].
+    pub fn limit_rings(&mut self, bytes: u64) {
+        self.bounds.ring_bytes = bytes;
+    }
+
     /// Replaces everything by the state in `engine`. Readers see it with the next view that they open; open views stay as they
     /// are.
     ///
@@ -234,8 +239,9 @@ impl State {
         };
         self.default.published.store(Arc::new(published));
         self.default.forget_appended();
+        self.default.index.limit_ring(self.bounds.ring_bytes);
         self.default.publish_index();
-        self.tenants.publish_indexes();
+        self.tenants.publish_indexes(self.bounds.ring_bytes);
     }
 
     /// Removes a bounded number of versions that nobody can read any more, of `default` and of one tenant, and continues with

@@ -198,9 +198,10 @@ impl Tenants {
     }
 
     /// The part of a publish that follows the view of the engine.
-    pub(crate) fn publish_indexes(&mut self) {
+    pub(crate) fn publish_indexes(&mut self, ring_bytes: u64) {
         for id in &self.unpublished {
             let Some(tenant) = self.all.get_mut(id) else { continue };
+            tenant.keyspace.index.limit_ring(ring_bytes);
             tenant.publish_index();
             if tenant.keyspace.index.has_retired_trees() {
                 self.with_retired_trees.insert(*id);

@@ -48,6 +48,9 @@ pub struct Shares {
     /// Entries that wait for the disk or the applier. They fit into the reserve, because a member
     /// that catches up may end with all other memory full.
     pub backlog: u64,
+    /// What an index keeps for the readers of recent revisions. It differs between the members, so
+    /// it fits into the reserve too.
+    pub old_trees: u64,
     /// Events that wait for watch streams.
     pub watch_events: u64,
     /// The number of connections that fit into their part.
@@ -93,6 +96,7 @@ impl Shares {
             commands: part(3, 256),
             peers: part(3, 512),
             backlog: part(1, 512) / 2,
+            old_trees: part(1, 512) / 4,
             watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),
             connections: usize::try_from(bytes / PARTS * 6 / CONNECTION_BYTES)
                 .unwrap_or(usize::MAX),

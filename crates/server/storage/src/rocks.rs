@@ -478,6 +478,11 @@ impl Shared {
         self.db.cf_handle(name).expect("every family is opened with the engine")
     }
 
+    fn unfilled_cache_bytes(&self) -> u64 {
+        let block_bytes = self.cache.as_ref().map_or(0, |it| it.cache.get_usage() as u64);
+        self.sizes.lock().cache_bytes.saturating_sub(block_bytes + self.values.bytes())
+    }
+
     /// Converts the error of a read, and remembers damage: the reader only passes it on to its client.
     fn read_error(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
         if error.kind() == rocksdb::ErrorKind::Corruption {

@@ -143,6 +143,11 @@ impl Members {
         self.peak_bytes
     }
 
+    /// The same since the last call.
+    pub(super) fn take_peak_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.peak_bytes)
+    }
+
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.processes.iter().map(|process| process.member.client).collect()
     }

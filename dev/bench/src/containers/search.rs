@@ -51,6 +51,9 @@ pub(crate) struct Options {
     /// Begin further seeds for so long
     #[arg(long)]
     minutes: Option<u16>,
+    /// The first limit of the members, in place of the one that the seed chooses
+    #[arg(long)]
+    mib: Option<u16>,
     /// Keep the logs of the members in this folder
     #[arg(long)]
     logs: Option<PathBuf>,
@@ -91,7 +94,8 @@ async fn run_seed(
 ) -> Result<()> {
     let begun = Instant::now();
     let mut rng = Rng::with_seed(seed);
-    let shape = Shape::choose(&mut rng);
+    let mut shape = Shape::choose(&mut rng);
+    shape.container.mib = options.mib.unwrap_or(shape.container.mib);
     writeln!(out, "seed {seed}: {shape}")?;
 
     let server = &options.server;
@@ -116,7 +120,9 @@ async fn run_seed(
         let seconds = begun.elapsed().as_secs();
         let keys = search.store.count().await?;
         let limit_mib = search.limit_bytes >> 20;
-        writeln!(out, "  {seconds:3} s  {step:?}: {keys} keys, {used_mib} of {limit_mib} MiB")?;
+        let peak_mib = search.members.take_peak_bytes() >> 20;
+        let memory = format!("{used_mib} of {limit_mib} MiB, {peak_mib} at the peak");
+        writeln!(out, "  {seconds:3} s  {step:?}: {keys} keys, {memory}")?;
     }
 
     ensure!(search.members.kills()? == 0, "the kernel has killed a member");

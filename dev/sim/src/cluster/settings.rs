@@ -235,7 +235,11 @@ pub(super) fn config(cluster: ClusterId, member: MemberId, rng: &mut Rng) -> Con
 /// The bounds of one run of a member. Most let a few keys overflow its buffers.
 pub(super) fn bounds(config: &Config) -> Bounds {
     let mut rng = Rng::with_seed(config.seed);
-    let small = Bounds { turn_changes: rng.u64(2..=3), listed_deletions: rng.u64(1..=2) };
+    let small = Bounds {
+        turn_changes: rng.u64(2..=3),
+        listed_deletions: rng.u64(1..=2),
+        ..Bounds::default()
+    };
     pick(&mut rng, &[small, small, Bounds::default()])
 }
 

@@ -42,9 +42,9 @@ use crate::types::Revision;
 pub(super) const RING_REVISIONS: u16 = 1000;
 /// The same for one of many indexes. Each tree keeps the nodes that were replaced since, also while its index is idle.
 pub(super) const RING_REVISIONS_SMALL: u16 = 30;
-/// A tree leaves the ring early when it keeps so many bytes that newer ones have replaced. Each
-/// write may replace some KiB, so a thousand large transactions would keep more than millions of
-/// keys.
+/// A tree leaves the ring early when it keeps at most so many bytes that newer ones have replaced.
+/// Each write may replace some KiB, so a thousand large transactions would keep more than millions
+/// of keys.
 const RING_BYTES_MAX: u64 = 8 << 20;
 /// The size of the liveness changes that a published tree remembers: some 16,000. With more,
 /// counting the keys of a revision that it covers would be slower than visiting them.
@@ -171,6 +171,7 @@ pub(super) struct PublishedTrees {
     /// The trees in the ring, oldest first; the last one is also `current`.
     ring: VecDeque<WeakTree>,
     ring_revisions: i64,
+    ring_bytes: u64,
     pub(super) retired: RetiredTrees,
 }
 
@@ -213,12 +214,17 @@ impl PublishedTrees {
             shared: Arc::new(shared),
             ring: VecDeque::from([WeakTree::of(&published)]),
             ring_revisions: ring_revisions.into(),
+            ring_bytes: RING_BYTES_MAX,
             retired: RetiredTrees::default(),
         }
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
         &self.shared
+    }
+
+    pub(super) fn limit_ring(&mut self, bytes: u64) {
+        self.ring_bytes = bytes.min(RING_BYTES_MAX);
     }
 
     /// The newest published revision.
@@ -261,7 +267,7 @@ impl PublishedTrees {
             self.shared.cell(number).write().replace(Arc::clone(&published));
             self.shared.current.store(published);
         }
-        while self.ring[0].replaced_bytes + RING_BYTES_MAX < replaced_bytes {
+        while self.ring[0].replaced_bytes + self.ring_bytes < replaced_bytes {
             self.retire_oldest();
         }
         self.retired.free(FREED_PER_PUBLISH + FREED_PER_EDIT * edits);

@@ -284,6 +284,38 @@ fn a_compaction_at_a_deletion_frees_its_packed_keys_and_keeps_its_changes() {
 }
 
 #[test]
+fn a_sweep_copies_no_leaf_that_was_filled_behind_the_garbage() {
+    let rng = &mut Rng::with_seed(1);
+    let mut pair = Pair::new();
+    for i in [0].into_iter().chain(0..10_000) {
+        pair.write(rng, format!("{i:05}").as_bytes(), false);
+    }
+
+    let [_, mut index] = pair.indexes;
+    index.publish(pair.revision);
+    index.compact(pair.revision);
+    assert_eq!(index.sweep(usize::MAX).dropped.len(), 1);
+    assert_eq!(index.edits, 1);
+}
+
+#[test]
+fn a_limited_ring_keeps_fewer_trees() {
+    let counts_at_once = |ring_bytes| {
+        let rng = &mut Rng::with_seed(1);
+        let mut pair = Pair::new();
+        pair.indexes[1].limit_ring(ring_bytes);
+
+        for i in 0..20 {
+            pair.write(rng, &key(i + 1), false);
+            pair.views(pair.revision);
+        }
+        pair.views(Revision(5))[1].counts_at_once()
+    };
+
+    assert_eq!([u64::MAX, 1 << 10].map(counts_at_once), [true, false]);
+}
+
+#[test]
 fn a_loader_is_full_only_if_many_changes_are_superseded() {
     const CHANGES: usize = 200_000;
     let fields = Record::tombstone(Version::default(), b"key").fields();

@@ -440,6 +440,7 @@ impl ApplierLoop {
             self.transfer_leadership_if_disk_full();
             let shares = self.outputs.pressure.admission.shares();
             self.outputs.streams.set_shares(&shares);
+            self.applier.limit_rings(shares.old_trees);
             self.outputs.state_saver.fit_into(shares.limit.unwrap_or(u64::MAX));
             self.outputs.streams.update_metrics();
             pressure::free(self.applier.take_unused_trees());

@@ -109,7 +109,7 @@ impl DataMemory {
 
         let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
         admission.applying.set_room(self.planner.plan_applying(usage, prices));
-        admission.set_memory(limit.saturating_sub(usage.used_bytes), room);
+        admission.set_memory(limit.saturating_sub(self.planner.used_bytes(usage)), room);
         admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
     }
@@ -165,6 +165,8 @@ impl DataMemory {
         MemoryUsage {
             used_bytes,
             traffic_bytes: measured.map_or(0, |_| handle.admission().traffic_bytes()),
+            unfilled_bytes: measured
+                .map_or(0, |_| handle.reader().engine_view().unfilled_cache_bytes()),
             data_bytes,
             is_large: data_bytes + leased_bytes > capacity.warning_bytes(),
             has_garbage: handle.reader().inspect(|published| published.has_garbage),

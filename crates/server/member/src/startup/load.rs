@@ -357,9 +357,11 @@ fn committed(
 /// Stops if the data outgrows the memory.
 fn apply(
     config: &Config,
-    saved: SavedState,
+    mut saved: SavedState,
     entries: &mut dyn Iterator<Item = Result<CommittedEntry>>,
 ) -> Result<State> {
+    saved.state.limit_rings(admission::Shares::new(&config.limits).old_trees);
+
     let mut capacity = Capacity::new(config);
     let data = saved.state.reader().clone();
     let state = saved.apply(&mut entries.map(|entry| {

@@ -125,6 +125,8 @@ impl RocksOptions {
         options.set_allow_concurrent_memtable_write(false);
         let buffers = size(self.write_buffer_bytes);
         options.set_write_buffer_manager(&cache.buffers);
+        // Each file that is being written has such a buffer.
+        options.set_writable_file_max_buffer_size((buffers / 32).clamp(64 << 10, 1 << 20) as u64);
         options.set_max_background_jobs(threads(self.background_jobs));
         // The syncs of the log on the same disk wait for dirty pages.
         options.set_bytes_per_sync(ROCKS_SYNC_BYTES);

@@ -223,6 +223,10 @@ impl EngineView for RocksView {
         })
     }
 
+    fn unfilled_cache_bytes(&self) -> u64 {
+        self.shared().unfilled_cache_bytes()
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let shared = self.shared();
         let key = shared.rows.table_key(self.scope, table, key);

@@ -54,6 +54,12 @@ impl PackedLeaf {
     ) -> PackedLeaf {
         let is_live = versions.iter().rev().map(|it| it.newest().is_put());
         let live = is_live.fold(0, |bits, is_live| bits << 1 | u64::from(is_live));
+
+        // Otherwise each leaf of ascending keys would take over the garbage of the one before, and
+        // the sweep would copy them all.
+        if live == below(block.len()) && versions.iter().all(|it| it.later.is_empty()) {
+            return PackedLeaf::of_live_keys(block);
+        }
         PackedLeaf { live, garbage_from, block, later: LaterVersions::of(versions) }
     }
 
