@@ -43,6 +43,9 @@ pub(crate) struct Options {
     /// Only these groups, separated by commas: kubernetes, slow-syncs, one, three, watches
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Only the loads at a fixed rate, each with both engines
+    #[arg(long)]
+    fixed_rates: bool,
     /// Leave out RocksDB, for a binary without it
     #[arg(long)]
     pub(crate) without_rocksdb: bool,
@@ -105,7 +108,7 @@ pub(crate) async fn measure(options: &Options, progress: &mut Progress) -> Resul
         let deployment =
             Deployment::start(&options.program(server)?, scenario.layout, directory).await;
         let deployment = deployment.with_context(|| format!("start {}", server.name()))?;
-        for (index, case) in scenario.cases_of(server).enumerate() {
+        for (index, case) in options.cases(scenario, server).into_iter().enumerate() {
             let what = format!("{}: {}", case.name, server.name());
             progress.next(&what);
             let run = measure_case(&deployment, case, index, options.shrink).await;
@@ -167,7 +170,7 @@ async fn measure_case(
 impl Options {
     /// The steps that [`measure`] reports.
     pub(crate) fn steps(&self) -> usize {
-        let cases = self.runs().map(|(scenario, server)| scenario.cases_of(server).count());
+        let cases = self.runs().map(|(scenario, server)| self.cases(scenario, server).len());
         cases.sum()
     }
 
@@ -178,10 +181,20 @@ impl Options {
         let rounds = scenarios.flat_map(|scenario| (0..self.rounds).map(move |_| scenario));
         let runs = rounds.flat_map(|scenario| Server::ALL.map(|server| (scenario, server)));
         runs.filter(|(scenario, server)| {
-            scenario.cases_of(*server).next().is_some()
+            !self.cases(scenario, *server).is_empty()
                 && !(self.without_rocksdb && *server == Server::Rocks)
                 && (self.etcd.is_some() || *server != Server::Etcd)
         })
+    }
+
+    fn cases(&self, scenario: &Scenario, server: Server) -> Vec<&'static Case> {
+        if !self.fixed_rates {
+            return scenario.cases_of(server).collect();
+        }
+
+        let is_wanted =
+            |case: &&Case| matches!(case.rate, Rate::Fixed(_)) && server != Server::Bare;
+        scenario.cases_of(Server::Memory).filter(is_wanted).collect()
     }
 
     fn wants(&self, group: &str) -> bool {
