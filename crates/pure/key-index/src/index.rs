@@ -119,7 +119,7 @@ pub struct Sweep {
 }
 
 /// Describes a change that is to be removed, so that no engine has to look it up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Forgotten {
     pub version: Version,
     /// Whether it is a put and not a deletion.

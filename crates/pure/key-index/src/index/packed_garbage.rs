@@ -1,13 +1,16 @@
 //! Sweeps a packed tree. It needs no queue: each node knows the oldest garbage below it.
 //!
 //! ```text
-//! tree ── the leaf with the oldest garbage ──▶ dropped ─┬─▶ to the engine
+//! tree ── the leaf with the oldest garbage ──▶ dropped ─┬─▶ a sorted run ─▶ to the engine
 //!                                                       └─▶ deletions at the compacted revision
 //! ```
 //!
 //! The engine keeps a deletion until a compaction has passed it, because watchers may start there.
 //! The tree frees its key at once. Otherwise a full member that has deleted all keys would stay
 //! full, and could get no further revision to compact to.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 use mutants::Mutant;
 
@@ -19,9 +22,17 @@ use crate::types::{Revision, Version};
 /// Sweeping a leaf takes about as long as dropping so many versions.
 const LEAF_COST_VERSIONS: usize = 8;
 
+/// The engine gets so many versions in ascending order. RocksDB takes twice as long for those of
+/// one leaf after the other, which are scattered over the history.
+const RUN_VERSIONS: usize = 32 << 10;
+
 #[derive(Default)]
 pub(super) struct PackedGarbage {
     dropped: DroppedVersions,
+    /// A heap, so that no slice has to sort it.
+    run: BinaryHeap<Reverse<Forgotten>>,
+    /// The run takes no more versions until it is empty.
+    is_run_complete: bool,
     /// The deletions of `kept_revision` that have left the tree.
     kept: Vec<KeptDeletion>,
     kept_revision: Revision,
@@ -36,6 +47,7 @@ impl PackedGarbage {
     pub(super) fn is_done(&self, tree: &Tree, compacted: Revision) -> bool {
         tree.garbage_from() > compacted
             && self.dropped.is_empty()
+            && self.run.is_empty()
             && (self.kept.is_empty() || self.kept_revision == compacted)
     }
 
@@ -52,12 +64,18 @@ impl PackedGarbage {
         let mut cost = 0;
         while cost < limit {
             cost += 1;
-            if let Some(change) = self.pop_kept(compacted).or_else(|| self.dropped.pop()) {
-                sweep.dropped.extend(self.unless_kept(change, compacted));
+            if self.is_run_complete {
+                sweep.dropped.extend(self.pop_run());
+            } else if let Some(change) = self.pop_kept(compacted).or_else(|| self.dropped.pop()) {
+                let change = self.unless_kept(change, compacted);
+                self.run.extend(change.map(Reverse));
+                self.is_run_complete = self.run.len() == RUN_VERSIONS;
             } else if tree.garbage_from() <= lowest_read {
                 tree.sweep(lowest_read, &mut self.dropped);
                 cost += LEAF_COST_VERSIONS;
                 *edits += 1;
+            } else if !self.run.is_empty() {
+                self.is_run_complete = true;
             } else {
                 sweep.blocked = !self.is_done(tree, compacted);
                 break;
@@ -66,6 +84,15 @@ impl PackedGarbage {
 
         sweep.dropped.sort_unstable_by_key(|change| change.version);
         Sweep { done: self.is_done(tree, compacted), ..sweep }
+    }
+
+    fn pop_run(&mut self) -> Option<Forgotten> {
+        let Reverse(change) = self.run.pop()?;
+        if self.run.is_empty() {
+            self.run = BinaryHeap::new();
+            self.is_run_complete = false;
+        }
+        Some(change)
     }
 
     fn pop_kept(&mut self, compacted: Revision) -> Option<Forgotten> {

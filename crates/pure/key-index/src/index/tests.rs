@@ -299,6 +299,21 @@ fn a_sweep_copies_no_leaf_that_was_filled_behind_the_garbage() {
 }
 
 #[test]
+fn a_sweep_drops_the_versions_of_scattered_keys_in_ascending_order() {
+    let rng = &mut Rng::with_seed(1);
+    let mut pair = Pair::new();
+    for i in 0..4000 {
+        pair.write(rng, format!("{}", i * 7919 % 2000).as_bytes(), false);
+    }
+
+    let [_, mut index] = pair.indexes;
+    index.publish(pair.revision);
+    index.compact(pair.revision);
+    let dropped: Vec<_> = (0..200).flat_map(|_| index.sweep(50).dropped).collect();
+    assert!(dropped.len() == 2000 && dropped.is_sorted());
+}
+
+#[test]
 fn a_limited_ring_keeps_fewer_trees() {
     let counts_at_once = |ring_bytes| {
         let rng = &mut Rng::with_seed(1);
