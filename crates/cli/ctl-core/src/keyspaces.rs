@@ -45,7 +45,7 @@ pub fn keyspace_of(
 /// etcdctl does not have these calls, so their errors need not have its wording.
 pub fn rejected(error: Error) -> Failure {
     match &error {
-        Error::Refused { message, .. } if message.starts_with("unknown service") => {
+        _ if Failure::request(&error, None).is_unknown_call() => {
             Failure::error("the member does not support keyspaces")
                 .advise("It is etcd, or an older release of MetaStore.")
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ctl_core::failure::Failure;
+use metastore_client::Reason;
 
 /// A quorum must not depend on a member that lags by more: writes would wait for it.
 pub(crate) const LAG_MS_MAX: u64 = 1000;
@@ -11,15 +12,14 @@ pub(crate) const STEP_PAUSE: Duration = Duration::from_millis(100);
 /// The time that a step may wait for the cluster.
 pub(crate) const STEP_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The errors of a change that the cluster accepts a little later. The id of a new member depends on the current second.
-const EARLY: [&str; 4] = [
-    "unhealthy cluster",
-    "in sync with leader",
-    "not supported for learner",
-    "member ID already exist",
+const EARLY: [Reason; 4] = [
+    Reason::Unhealthy,
+    Reason::LearnerNotReady,
+    Reason::NotSupportedForLearner,
+    Reason::MemberExists,
 ];
 /// The errors of a change that an attempt without a response has made already.
-const LATE: [&str; 3] =
-    ["can only promote a learner", "member not found", "Peer URLs already exists"];
+const LATE: [Reason; 3] = [Reason::MemberNotLearner, Reason::MemberNotFound, Reason::PeerUrlExists];
 
 /// Why a step is not done.
 pub(crate) enum Obstacle {
@@ -29,8 +29,8 @@ pub(crate) enum Obstacle {
 
 impl From<Failure> for Obstacle {
     fn from(failure: Failure) -> Obstacle {
-        let is_passing = failure.is_temporary()
-            || EARLY.iter().chain(&LATE).any(|text| failure.message().contains(text));
+        let is_passing =
+            failure.is_temporary() || EARLY.iter().chain(&LATE).any(|reason| failure.is(*reason));
         if is_passing { Obstacle::Passing(failure) } else { Obstacle::Lasting(failure) }
     }
 }

@@ -294,7 +294,7 @@ fn check_revision(answer: &pb::TxnResponse, revision: i64) -> Result<(), Error> 
 
 /// Whether [`Target::make_room`] may help.
 pub(super) fn is_limit(failure: &Failure) -> bool {
-    ["too many leases", "database space exceeded"].iter().any(|it| failure.message().contains(it))
+    failure.is(Reason::NoSpace) || failure.message().contains("too many leases")
 }
 
 /// Adds the flag that lets the target take a change.

@@ -150,7 +150,7 @@ fn first_difference<'a, T: PartialEq>(
 /// `None` if the server does not have the call, as before etcd 3.5.
 pub(super) async fn status(client: &Client) -> Result<Option<pb::AuthStatusResponse>, Error> {
     match Call::send_to(pb::AuthStatusRequest {}, client).await {
-        Err(Error::Refused { message, .. }) if message.starts_with("unknown method") => Ok(None),
+        Err(error) if Failure::request(&error, None).is_unknown_call() => Ok(None),
         status => status.map(Some),
     }
 }

@@ -89,3 +89,11 @@ fn a_method_is_found_by_each_of_its_paths() {
     assert_eq!(paths, [Some(Method::LeaseRevoke); 2]);
     assert_eq!(Method::of_gateway_path("/v3/kv"), None);
 }
+
+#[test]
+fn the_gateway_has_no_path_for_a_method_of_our_own() {
+    let own = Method::ALL.iter().filter(|it| it.service().starts_with("metastore."));
+    let paths: Vec<_> = own.flat_map(|it| it.gateway_paths()).collect();
+
+    assert!(paths.is_empty(), "the gateway knows only the messages of etcd: {paths:?}");
+}
