@@ -80,6 +80,13 @@ pub struct MemoryUsage {
     pub others: Option<SharedRoom>,
 }
 
+impl MemoryUsage {
+    /// The use with full caches.
+    pub fn claimed_bytes(self) -> u64 {
+        self.used_bytes + self.unfilled_bytes
+    }
+}
+
 /// What a member tells the others, because it must apply what they admit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedRoom {
@@ -167,17 +174,11 @@ impl MemoryPlanner {
     pub fn are_others_filled(&self, usage: MemoryUsage) -> bool {
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
         usage.others.is_some_and(|it| it.is_filled)
-            && self.used_bytes(usage) > limit_bytes - 2 * reserve_bytes
-    }
-
-    /// The use with full caches. By default they have the size of the reserve. An operator who
-    /// makes them larger may know that they never fill.
-    pub fn used_bytes(&self, usage: MemoryUsage) -> u64 {
-        usage.used_bytes + usage.unfilled_bytes.min(self.limits.reserve_bytes)
+            && usage.claimed_bytes() > limit_bytes - 2 * reserve_bytes
     }
 
     fn free_bytes(&self, usage: MemoryUsage) -> u64 {
-        let used_bytes = self.used_bytes(usage);
+        let used_bytes = usage.claimed_bytes();
         let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
 
         // The member with the least room decides.
@@ -227,7 +228,7 @@ impl MemoryPlanner {
 
     pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryRoom {
         let MemoryUsage { traffic_bytes, data_bytes, is_large, has_garbage, .. } = usage;
-        let used_bytes = self.used_bytes(usage);
+        let used_bytes = usage.claimed_bytes();
         let MemoryLimits { limit_bytes, reserve_bytes, capacity_bytes } = self.limits;
         // A reservation need not be in use, so it does not end an alarm.
         let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
@@ -314,7 +315,7 @@ mod tests {
         };
 
         assert_eq!([room(113, 0), room(103, 10)], [(Scarce, 3); 2]);
-        assert_eq!([room(103, 0), room(87, 1000)], [(Enough, 13); 2]);
+        assert_eq!([room(103, 0), room(53, 50)], [(Enough, 13); 2]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ mod huge_pages;
 mod limit;
 mod lock;
 
-use state::memory_room::MemoryRoom;
+use state::memory_room::{MemoryRoom, MemoryUsage};
 
 pub use huge_pages::disable_huge_pages;
 pub(crate) use limit::available;
@@ -17,7 +17,8 @@ pub fn used() -> Option<u64> {
 }
 
 /// Logs a change of the room for new data.
-pub fn log_room(room: MemoryRoom, used: u64, limit: u64) {
+pub fn log_room(room: MemoryRoom, usage: MemoryUsage, limit: u64) {
+    let used = usage.used_bytes;
     let warning = match room {
         MemoryRoom::Enough => {
             return tracing::info!(used, limit, "there is enough memory again");
@@ -30,7 +31,9 @@ pub fn log_room(room: MemoryRoom, used: u64, limit: u64) {
         }
         MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
     };
-    tracing::warn!(used, limit, "{warning}");
+
+    let empty_caches = Some(usage.unfilled_bytes).filter(|bytes| *bytes > 0);
+    tracing::warn!(used, limit, empty_caches, "{warning}");
 }
 
 #[cfg(test)]

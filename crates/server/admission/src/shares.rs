@@ -96,7 +96,7 @@ impl Shares {
             commands: part(3, 256),
             peers: part(3, 512),
             backlog: part(1, 512) / 2,
-            old_trees: part(1, 512) / 4,
+            old_trees: part(1, 512) / 2,
             watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),
             connections: usize::try_from(bytes / PARTS * 6 / CONNECTION_BYTES)
                 .unwrap_or(usize::MAX),

@@ -1,7 +1,7 @@
 //! The published trees: every state of the index that readers were given, and which are still read.
 //!
 //! A published tree covers the revisions that the writer published together. The newest is `current`;
-//! those of the last thousand revisions are also in a ring, where they are found by their number:
+//! those of up to a thousand revisions are also in a ring, where they are found by their number:
 //!
 //! ```text
 //! ring      .. │ tree 7: 12..=12 │ tree 8: 13..=28 │ tree 9: 29..=30 │

@@ -1,7 +1,7 @@
 //! Counts the remaining keys for each page of a list.
 //!
 //! Every page of a list contains the number of keys from its first key on, at the revision of the first
-//! page. The index counts in O(log n) at its newest thousand revisions, and lists soon are older than
+//! page. The index counts in O(log n) at up to a thousand revisions, and lists soon are older than
 //! that while others write. But the keys at a revision never change, so the count of a page follows from
 //! that of the page before:
 //!

@@ -12,6 +12,9 @@ const BLOOM_BITS: Bounds = Bounds { min: 0, max: 30 };
 /// RocksDB needs a thread to flush and one to compact.
 const JOBS: Bounds = Bounds { min: 2, max: 64 };
 
+/// What a member needs without data and caches.
+const PROCESS_BYTES: u64 = 32 << 20;
+
 /// The `--rocksdb-*` flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RocksSettings {
@@ -31,11 +34,15 @@ impl RocksSettings {
         self.background_jobs - (self.background_jobs / 4).max(1)
     }
 
-    /// Shrinks the sizes that no flag has set, so that they fit a small memory limit.
+    /// Shrinks the sizes that no flag has set, so that they fit a small memory limit. Any cache
+    /// counts as full, so that of a flag must leave room for the process and some keys too.
     pub fn fit_into(&mut self, limit_bytes: u64) {
-        if self.has_default_cache {
-            self.cache_bytes = self.cache_bytes.min(limit_bytes / 8).max(CACHE_BYTES.min);
-        }
+        let cache_bytes_max = match self.has_default_cache {
+            true => limit_bytes / 8,
+            false => (limit_bytes / 4 * 3).saturating_sub(PROCESS_BYTES),
+        };
+        self.cache_bytes = self.cache_bytes.min(cache_bytes_max).max(CACHE_BYTES.min);
+
         if self.has_default_buffer {
             let bytes = self.write_buffer_bytes.min(limit_bytes / 24);
             self.write_buffer_bytes = bytes.max(BUFFER_BYTES.min);
@@ -85,4 +92,16 @@ fn a_large_quota_causes_no_warning_with_rocksdb() {
         crate::Config::from_flags(&["--engine=rocksdb", "--quota-backend-bytes=40000000000"]);
     let notices = loaded.expect("good flags").notices;
     assert!(!notices.iter().any(|notice| matches!(notice, crate::Notice::LargeQuota(_))));
+}
+
+#[test]
+fn the_cache_of_a_flag_shrinks_only_if_it_would_fill_the_memory() {
+    let config = crate::Config::from_flags(&["--rocksdb-cache-bytes=1GiB"]).expect("valid").config;
+    let cache_mib = |limit_mib: u64| {
+        let mut settings = config.rocksdb;
+        settings.fit_into(limit_mib << 20);
+        settings.cache_bytes >> 20
+    };
+
+    assert_eq!([2048, 1024, 128, 48].map(cache_mib), [1024, 736, 64, CACHE_BYTES.min >> 20]);
 }

@@ -101,7 +101,7 @@ impl DataMemory {
         let now_ms = self.begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
         let room = self.planner.plan(now_ms, usage);
         if room != admission.memory_room() {
-            memory::log_room(room, usage.used_bytes, limit);
+            memory::log_room(room, usage, limit);
         }
 
         self.handle.peers.share_room(self.planner.shared(usage));
@@ -109,7 +109,7 @@ impl DataMemory {
 
         let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
         admission.applying.set_room(self.planner.plan_applying(usage, prices));
-        admission.set_memory(limit.saturating_sub(self.planner.used_bytes(usage)), room);
+        admission.set_memory(limit.saturating_sub(usage.claimed_bytes()), room);
         admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
     }
