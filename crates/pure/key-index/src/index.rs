@@ -149,10 +149,12 @@ impl KeyIndex {
     /// An empty index of a store at `revision`, compacted at `compacted` (`None`: never). To load
     /// it, add all changes up to `revision`, then publish that.
     pub fn new(revision: Revision, compacted: Option<Revision>) -> KeyIndex {
-        KeyIndex::with_ring(revision, compacted, RING_REVISIONS)
+        let index = KeyIndex::with_ring(revision, compacted, RING_REVISIONS);
+        KeyIndex { packed_garbage: PackedGarbage::with_runs(), ..index }
     }
 
-    /// The same for one of many: it keeps less memory for the readers of recent revisions.
+    /// The same for one of many: it keeps less memory for its sweep and for the readers of recent
+    /// revisions.
     pub fn small(revision: Revision, compacted: Option<Revision>) -> KeyIndex {
         KeyIndex::with_ring(revision, compacted, RING_REVISIONS_SMALL)
     }

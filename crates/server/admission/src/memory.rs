@@ -32,6 +32,7 @@ pub fn log_room(room: MemoryRoom, usage: MemoryUsage, limit: u64) {
         MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
     };
 
+    // They count as used.
     let empty_caches = Some(usage.unfilled_bytes).filter(|bytes| *bytes > 0);
     tracing::warn!(used, limit, empty_caches, "{warning}");
 }

@@ -29,6 +29,8 @@ const RUN_VERSIONS: usize = 32 << 10;
 #[derive(Default)]
 pub(super) struct PackedGarbage {
     dropped: DroppedVersions,
+    /// Otherwise each version leaves at once. The runs of many indexes would add up.
+    has_runs: bool,
     /// A heap, so that no slice has to sort it.
     run: BinaryHeap<Reverse<Forgotten>>,
     /// The run takes no more versions until it is empty.
@@ -44,6 +46,10 @@ struct KeptDeletion {
 }
 
 impl PackedGarbage {
+    pub(super) fn with_runs() -> PackedGarbage {
+        PackedGarbage { has_runs: true, ..PackedGarbage::default() }
+    }
+
     pub(super) fn is_done(&self, tree: &Tree, compacted: Revision) -> bool {
         tree.garbage_from() > compacted
             && self.dropped.is_empty()
@@ -68,7 +74,10 @@ impl PackedGarbage {
                 sweep.dropped.extend(self.pop_run());
             } else if let Some(change) = self.pop_kept(compacted).or_else(|| self.dropped.pop()) {
                 let change = self.unless_kept(change, compacted);
-                self.run.extend(change.map(Reverse));
+                match self.has_runs {
+                    true => self.run.extend(change.map(Reverse)),
+                    false => sweep.dropped.extend(change),
+                }
                 self.is_run_complete = self.run.len() == RUN_VERSIONS;
             } else if tree.garbage_from() <= lowest_read {
                 tree.sweep(lowest_read, &mut self.dropped);

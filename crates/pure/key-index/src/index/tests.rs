@@ -299,18 +299,29 @@ fn a_sweep_copies_no_leaf_that_was_filled_behind_the_garbage() {
 }
 
 #[test]
-fn a_sweep_drops_the_versions_of_scattered_keys_in_ascending_order() {
-    let rng = &mut Rng::with_seed(1);
-    let mut pair = Pair::new();
-    for i in 0..4000 {
-        pair.write(rng, format!("{}", i * 7919 % 2000).as_bytes(), false);
-    }
+fn only_a_large_index_keeps_swept_versions_to_sort_them() {
+    let sweep = |mut index: KeyIndex| {
+        index.load_packed(IndexLoader::default(), &mut |_, _| {});
+        for i in 0..4000 {
+            let main = Revision(2 + i);
+            let fields = PutFields {
+                create_revision: main,
+                mod_revision: main,
+                version: 1,
+                lease: LeaseId::NONE,
+            };
+            index.put(Record::stored(0, &[format!("{}", i * 7919 % 2000).as_bytes()], fields, 1));
+        }
+        index.publish(Revision(4001));
+        index.compact(Revision(4001));
 
-    let [_, mut index] = pair.indexes;
-    index.publish(pair.revision);
-    index.compact(pair.revision);
-    let dropped: Vec<_> = (0..200).flat_map(|_| index.sweep(50).dropped).collect();
-    assert!(dropped.len() == 2000 && dropped.is_sorted());
+        let slices: Vec<_> = (0..200).map(|_| index.sweep(50).dropped).collect();
+        assert_eq!(slices.concat().len(), 2000);
+        (slices[0].is_empty(), slices.concat().is_sorted())
+    };
+
+    assert_eq!(sweep(KeyIndex::new(Revision::FIRST, None)), (true, true));
+    assert_eq!(sweep(KeyIndex::small(Revision::FIRST, None)), (false, false));
 }
 
 #[test]

@@ -477,9 +477,13 @@ impl ApplierLoop {
         };
         let data_bytes = self.outputs.pressure.data_bytes();
         loop {
+            let removed_before = self.applier.state().totals().removed_versions;
             self.applier.sweep(&mut self.outputs)?;
+            let removed = self.applier.state().totals().removed_versions - removed_before;
+            let removed = usize::try_from(removed).expect("a step removes few versions");
+
             let now = Instant::now();
-            if !self.sweep_pace.step(&run, now, self.applier.garbage()) {
+            if !self.sweep_pace.step(&run, now, removed, self.applier.garbage()) {
                 self.sweep_pace.end(&run, now, self.applier.garbage());
                 break;
             }

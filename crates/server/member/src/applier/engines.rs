@@ -51,8 +51,25 @@ pub(crate) fn configure(config: &Config, engine: config::Engine) -> Config {
     let mut config = config.clone();
     config.engine = engine;
     #[cfg(feature = "rocksdb")]
-    config.rocksdb.fit_into(admission::Shares::new(&config.limits).limit.unwrap_or(u64::MAX));
+    fit_rocksdb(&mut config);
     config
+}
+
+#[cfg(feature = "rocksdb")]
+fn fit_rocksdb(config: &mut Config) {
+    let wanted = config.rocksdb;
+    config.rocksdb.fit_into(admission::Shares::new(&config.limits).limit.unwrap_or(u64::MAX));
+
+    let bytes = config.rocksdb.cache_bytes;
+    if config.engine == config::Engine::RocksDb
+        && !wanted.has_default_cache
+        && bytes < wanted.cache_bytes
+    {
+        tracing::warn!(
+            bytes,
+            "--rocksdb-cache-bytes does not fit the memory limit: the cache is smaller, and leaves little room for keys"
+        );
+    }
 }
 
 /// Opens the engine with what `data_dir` holds for it.

@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 use admission::DutyCycle;
 use config::CompactionBatches;
 use replication::applier::Garbage;
-use state::limits::SWEEP_VERSIONS_PER_SLICE;
 
 /// The first pause while an open view holds all garbage. It doubles up to [`SWEEP_RETRY_MAX`].
 const SWEEP_RETRY: Duration = Duration::from_millis(1);
@@ -36,7 +35,7 @@ pub(crate) struct SweepPace {
     retry: Duration,
     duty_cycle: DutyCycle,
     batches: Option<CompactionBatches>,
-    /// Versions that the steps of this batch may have removed.
+    /// Versions that the steps of this batch have removed.
     batch_versions: usize,
 }
 
@@ -70,12 +69,18 @@ impl SweepPace {
         Some(SweepRun { begin: now, late })
     }
 
-    /// Counts a step, and returns whether the run makes another one.
-    pub(crate) fn step(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) -> bool {
+    /// Counts a step that has removed so many versions, and returns whether the run makes another.
+    pub(crate) fn step(
+        &mut self,
+        run: &SweepRun,
+        now: Instant,
+        versions: usize,
+        garbage: Garbage,
+    ) -> bool {
         if garbage != Garbage::Removable {
             return false;
         }
-        self.batch_versions += SWEEP_VERSIONS_PER_SLICE;
+        self.batch_versions += versions;
         now < run.begin + DutyCycle::work_after(run.late) && self.batch_pause().is_none()
     }
 
@@ -116,6 +121,7 @@ impl SweepPace {
 #[cfg(test)]
 mod tests {
     use admission::Busy;
+    use state::limits::SWEEP_VERSIONS_PER_SLICE;
 
     use super::*;
 
@@ -179,7 +185,7 @@ mod tests {
                 if !self.is_held {
                     self.garbage = self.garbage.saturating_sub(STEP);
                 }
-                if !self.pace.step(&run, self.now, self.garbage()) {
+                if !self.pace.step(&run, self.now, SWEEP_VERSIONS_PER_SLICE, self.garbage()) {
                     break;
                 }
             }
