@@ -21,6 +21,9 @@ use crate::client::{Connection, Rejection, method};
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
+/// A compaction may remove ten million versions, on a busy machine.
+const COMPACTION_TIME_MAX: Duration = Duration::from_secs(600);
+
 const RESOURCE_EXHAUSTED: i32 = 8;
 const UNAVAILABLE: i32 = 14;
 
@@ -61,11 +64,20 @@ impl Target {
         Ok(Client { target: self, connection })
     }
 
-    pub(super) async fn retry<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    pub(super) async fn retry<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        self.retry_within(PATIENCE, attempt).await
+    }
+
+    /// Each attempt may take `time_max`.
+    async fn retry_within<T>(
+        &self,
+        time_max: Duration,
+        mut attempt: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
         let mut first_refusal = None;
         let mut backoff = BACKOFF_MIN;
         loop {
-            let error = match timeout(PATIENCE, attempt()).await.context("wait for a response")? {
+            let error = match timeout(time_max, attempt()).await.context("wait for a response")? {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
@@ -112,7 +124,10 @@ impl Client<'_> {
 
     pub(super) async fn compact(&self, revision: i64) -> Result<()> {
         let request = CompactionRequest { revision, physical: true };
-        match self.call::<CompactionResponse>(method::COMPACT, &request).await {
+        let call =
+            async || self.connection.call::<CompactionResponse>(method::COMPACT, &request).await;
+
+        match self.target.retry_within(COMPACTION_TIME_MAX, call).await {
             // An attempt that timed out has taken effect.
             Err(error) if error.to_string().contains("has been compacted") => Ok(()),
             result => result.map(drop).context("compact"),
