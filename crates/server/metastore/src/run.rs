@@ -254,6 +254,9 @@ impl Server {
         let urls = sockets.urls.clone();
         let stop = &shutdown.draining;
 
+        // A member needs its limits most while it catches up, before it is ready.
+        follow_memory(&member.handle, &control.memory);
+
         let repaired = (member.handle.clone(), Arc::clone(&member.data_dir));
         spawn("repair-files", stop, repaired, |(handle, dir)| repair::run(handle, dir));
         spawn("baseline", stop, (), |()| telemetry::metrics::baseline::record());
@@ -271,7 +274,6 @@ impl Server {
             log_lines::listening(&urls);
 
             become_ready(config, member).await?;
-            follow_memory(&member.handle, &control.memory);
             cluster.set_ready();
             log_lines::serving(&urls, &member.handle);
 
