@@ -14,6 +14,7 @@ mod sockets;
 mod start;
 mod takeover;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -255,7 +256,8 @@ impl Server {
         let stop = &shutdown.draining;
 
         // A member needs its limits most while it catches up, before it is ready.
-        follow_memory(&member.handle, &control.memory);
+        let is_ready = Arc::new(AtomicBool::new(false));
+        follow_memory(&member.handle, &control.memory, Arc::clone(&is_ready));
 
         let repaired = (member.handle.clone(), Arc::clone(&member.data_dir));
         spawn("repair-files", stop, repaired, |(handle, dir)| repair::run(handle, dir));
@@ -274,6 +276,7 @@ impl Server {
             log_lines::listening(&urls);
 
             become_ready(config, member).await?;
+            is_ready.store(true, Ordering::Relaxed);
             cluster.set_ready();
             log_lines::serving(&urls, &member.handle);
 
@@ -475,8 +478,8 @@ fn spawn_tasks(
 }
 
 /// It ignores a stop, because the requests that drain need it as well.
-fn follow_memory(handle: &MemberHandle, monitor: &Monitor) {
-    let memory = data_memory::DataMemory::new(handle.clone(), monitor.clone());
+fn follow_memory(handle: &MemberHandle, monitor: &Monitor, is_ready: Arc<AtomicBool>) {
+    let memory = data_memory::DataMemory::new(handle.clone(), monitor.clone(), is_ready);
     supervised::spawn("memory", move || memory.clone().run());
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A member that serves keeps its engine. All members reach the capacity with the same entry, and would convert at the same time.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use admission::Shares;
@@ -41,6 +43,8 @@ pub struct DataMemory {
     handle: MemberHandle,
     monitor: Monitor,
     planner: MemoryPlanner,
+    /// Set when the member has caught up.
+    is_ready: Arc<AtomicBool>,
     capacity: Capacity,
     begun: Instant,
     data: Option<DataSample>,
@@ -56,7 +60,7 @@ struct DataSample {
 
 impl DataMemory {
     /// Takes the first reading, so that no client meets a member without limits.
-    pub fn new(handle: MemberHandle, monitor: Monitor) -> DataMemory {
+    pub fn new(handle: MemberHandle, monitor: Monitor, is_ready: Arc<AtomicBool>) -> DataMemory {
         let config = handle.config();
         METRICS.data.engine.in_use.with_label_values(&[config.engine.name()]).set(1);
 
@@ -65,6 +69,7 @@ impl DataMemory {
             handle,
             monitor,
             planner: MemoryPlanner::default(),
+            is_ready,
             begun: Instant::now(),
             data: None,
             has_warned: false,
@@ -112,16 +117,19 @@ impl DataMemory {
         admission.set_memory(limit.saturating_sub(usage.claimed_bytes()), room);
         admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
+
+        // The data of a member that is behind may be gone already. So it raises no alarm, and what
+        // it catches up with does not count as growth.
+        if !self.is_ready.load(Ordering::Relaxed) {
+            self.planner = MemoryPlanner::default();
+            self.planner.set_limits(self.limits(shares));
+        }
     }
 
     fn set_shares(&mut self, shares: Shares) {
         let config = self.handle.config();
         self.capacity = Capacity::within(&config, shares);
-        self.planner.set_limits(MemoryLimits {
-            limit_bytes: shares.limit.unwrap_or(u64::MAX),
-            reserve_bytes: shares.reserve,
-            capacity_bytes: self.capacity.bytes,
-        });
+        self.planner.set_limits(self.limits(shares));
         self.handle.admission().set_shares(shares);
 
         let is_hidden = config.limits.memory.limit.is_none() && memory::may_be_hidden();
@@ -134,6 +142,14 @@ impl DataMemory {
         METRICS.data.memory_limit_unknown.set(is_hidden.into());
         METRICS.data.memory_limit_bytes.set(signed(shares.limit.unwrap_or(0)));
         METRICS.data.data_memory_max_bytes.set(signed(self.capacity.bytes));
+    }
+
+    fn limits(&self, shares: Shares) -> MemoryLimits {
+        MemoryLimits {
+            limit_bytes: shares.limit.unwrap_or(u64::MAX),
+            reserve_bytes: shares.reserve,
+            capacity_bytes: self.capacity.bytes,
+        }
     }
 
     /// Where the memory cannot be measured, an estimate counts.
