@@ -599,7 +599,7 @@
 # --corrupt-check-time is used.
 #compact-hash-check-time: "1m0s"
 
-# Number of versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0
+# Number of versions that a compaction removes between two pauses, rounded up by at most about 128. 0
 # means 1000 if --compaction-sleep-interval is set. If neither flag is set, a compaction pauses only
 # to let requests run.
 #compaction-batch-limit: 0

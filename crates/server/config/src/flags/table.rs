@@ -282,7 +282,7 @@ const TRACING: &[Flag] = &[
 const FEATURES: &[Flag] = &[
     works("corrupt-check-time", Duration, "1m0s", "Time between comparisons of the data of all members, and checks of files. 0s disables both."),
     works("compact-hash-check-time", Duration, "1m", "Time between such comparisons with the feature gate CompactHashCheck. The shorter of this and --corrupt-check-time is used."),
-    works("compaction-batch-limit", Int, "0", "Number of versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means 1000 if --compaction-sleep-interval is set. If neither flag is set, a compaction pauses only to let requests run."),
+    works("compaction-batch-limit", Int, "0", "Number of versions that a compaction removes between two pauses, rounded up by at most about 128. 0 means 1000 if --compaction-sleep-interval is set. If neither flag is set, a compaction pauses only to let requests run."),
     works("watch-progress-notify-interval", Duration, "10m", "Time between progress notifications to an idle watcher."),
     reloaded("warning-apply-duration", Duration, "100ms", "Time after which applying a command is logged as slow."),
     met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: both engines free the space of compacted data while the member runs."),
