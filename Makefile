@@ -17,8 +17,10 @@ PROFILE ?= optimized
 # The stages of test-full or test-all to run, or to leave out. `cargo xtask test-all --list` names them.
 STAGES ?=
 SKIP ?=
-# yes: profile-guided optimization of a release, which doubles the time of its build.
-export PGO ?= no
+# yes or no: profile-guided optimization of a release, which doubles the time of its build. dist, bench and conformance use it by
+# default, unless ARCH names another processor.
+export PGO ?=
+dist bench conformance: PGO := $(or $(PGO),native)
 # amd64 or arm64: the processor of a release. The default is that of this machine.
 export ARCH ?=
 CLIENT ?= 127.0.0.1:2379
@@ -67,13 +69,14 @@ cluster: server ## builds MetaStore and starts three members on ports 2379, 2237
 
 build: ## leaves the static release binary in bin/metastore, with both engines; ENGINE=memory for one without RocksDB; ARCH=arm64; PGO=yes
 	@scripts/prepare '$(ENGINE)' static
-	@scripts/release/build '$(ENGINE)'
+	@# The line tables would be stripped, and would double the memory of the build.
+	@CARGO_PROFILE_DIST_DEBUG=0 scripts/release/build '$(ENGINE)'
 	@install -D "$$(scripts/release/directory)/metastore" bin/metastore
 	@"$$(scripts/release/target --tool-prefix)strip" --strip-debug bin/metastore
 	@ln -sfn metastore bin/metastorectl
 	@echo "built bin/metastore, which is the command line by the name bin/metastorectl"
 
-dist: ## leaves an archive, deb and rpm packages, the image, a list of components and checksums in dist; ARCH=arm64; PGO=yes
+dist: ## leaves an archive, deb and rpm packages, the image, a list of components and checksums in dist; ARCH=arm64; PGO=no
 	@scripts/prepare dist static
 	cargo xtask dist
 
@@ -81,7 +84,7 @@ image: ## leaves only the container image in dist; it needs no registry and no d
 	@scripts/prepare image static
 	cargo xtask image
 
-bench: compat build ## measures MetaStore and etcd for up to an hour, and rewrites the tables and the chart in docs; PGO=yes
+bench: compat build ## measures MetaStore and etcd for up to an hour, and rewrites the tables and the chart in docs; PGO=no
 	@scripts/bench $(if $(filter memory,$(ENGINE)),--without-rocksdb)
 
 test: ## tests the product: its crates, a cluster of three and a short simulation; ENGINE=rocksdb

@@ -181,9 +181,12 @@ impl Options {
         let rounds = scenarios.flat_map(|scenario| (0..self.rounds).map(move |_| scenario));
         let runs = rounds.flat_map(|scenario| Server::ALL.map(|server| (scenario, server)));
         runs.filter(|(scenario, server)| {
-            !self.cases(scenario, *server).is_empty()
-                && !(self.without_rocksdb && *server == Server::Rocks)
-                && (self.etcd.is_some() || *server != Server::Etcd)
+            let is_present = match server {
+                Server::Rocks => !self.without_rocksdb,
+                Server::Etcd => self.etcd.is_some(),
+                Server::Memory | Server::Bare => true,
+            };
+            is_present && !self.cases(scenario, *server).is_empty()
         })
     }
 
