@@ -26,6 +26,8 @@ pub struct RocksSettings {
     pub has_default_cache: bool,
     pub has_default_jobs: bool,
     has_default_buffer: bool,
+    /// The largest size that the cache had before a [`RocksSettings::fit_into`].
+    wanted_cache_bytes: u64,
 }
 
 impl RocksSettings {
@@ -36,12 +38,16 @@ impl RocksSettings {
 
     /// Shrinks the sizes that no flag has set, so that they fit a small memory limit. Any cache
     /// counts as full, so that of a flag must leave room for the process and some keys too.
+    ///
+    /// The cache grows again with the limit. Otherwise a member would take more data than fits
+    /// beside the cache of one that has restarted.
     pub fn fit_into(&mut self, limit_bytes: u64) {
         let cache_bytes_max = match self.has_default_cache {
             true => limit_bytes / 8,
             false => (limit_bytes / 4 * 3).saturating_sub(PROCESS_BYTES),
         };
-        self.cache_bytes = self.cache_bytes.min(cache_bytes_max).max(CACHE_BYTES.min);
+        self.wanted_cache_bytes = self.wanted_cache_bytes.max(self.cache_bytes);
+        self.cache_bytes = self.wanted_cache_bytes.min(cache_bytes_max).max(CACHE_BYTES.min);
 
         if self.has_default_buffer {
             let bytes = self.write_buffer_bytes.min(limit_bytes / 24);
@@ -74,6 +80,7 @@ pub(crate) fn read(settings: &Settings) -> Result<RocksSettings, InvalidConfig> 
         background_jobs: number("rocksdb-background-jobs", JOBS)?,
         has_default_cache: !settings.is_set("rocksdb-cache-bytes"),
         has_default_jobs: !settings.is_set("rocksdb-background-jobs"),
+        wanted_cache_bytes: 0,
         has_default_buffer: !settings.is_set("rocksdb-write-buffer-bytes"),
     })
 }
@@ -104,4 +111,19 @@ fn the_cache_of_a_flag_shrinks_only_if_it_would_fill_the_memory() {
     };
 
     assert_eq!([2048, 1024, 128, 48].map(cache_mib), [1024, 736, 64, CACHE_BYTES.min >> 20]);
+}
+
+#[test]
+fn a_raised_limit_gives_the_cache_of_a_restart() {
+    let mut running = crate::Config::from_flags(&[]).expect("valid").config.rocksdb;
+    let mut restarted = running;
+
+    running.fit_into(128 << 20);
+    running.fit_into(512 << 20);
+    restarted.fit_into(512 << 20);
+    assert_eq!([running.cache_bytes, restarted.cache_bytes], [64 << 20; 2]);
+
+    running.cache_bytes = 1 << 30;
+    running.fit_into(64 << 30);
+    assert_eq!(running.cache_bytes, 1 << 30, "the default for a large quota stays");
 }

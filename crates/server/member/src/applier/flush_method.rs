@@ -89,7 +89,7 @@ impl SaveMethod for FlushMethod {
         self.flusher.export(size)
     }
 
-    /// They never grow beyond their sizes at the startup.
+    /// The write buffers never grow beyond their size at the startup.
     fn fit_into(&self, limit_bytes: u64) {
         let mut settings = self.settings;
         settings.fit_into(limit_bytes);
