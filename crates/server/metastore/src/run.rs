@@ -277,6 +277,9 @@ impl Server {
 
             become_ready(config, member).await?;
             is_ready.store(true, Ordering::Relaxed);
+            // Until now, the member could have changed its engine.
+            let engine = member.handle.config().engine.name();
+            telemetry::metrics::METRICS.data.engine.in_use.with_label_values(&[engine]).set(1);
             cluster.set_ready();
             log_lines::serving(&urls, &member.handle);
 

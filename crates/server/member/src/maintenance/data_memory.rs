@@ -62,8 +62,6 @@ impl DataMemory {
     /// Takes the first reading, so that no client meets a member without limits.
     pub fn new(handle: MemberHandle, monitor: Monitor, is_ready: Arc<AtomicBool>) -> DataMemory {
         let config = handle.config();
-        METRICS.data.engine.in_use.with_label_values(&[config.engine.name()]).set(1);
-
         let mut memory = DataMemory {
             capacity: Capacity::new(&config),
             handle,
