@@ -157,7 +157,8 @@ impl Search<'_> {
             }
             Step::AddMemory { mib } => self.set_limit(self.limit_bytes + (mib << 20)).await,
             Step::TakeMemory => {
-                let lowest_bytes = usize::try_from(members.used_bytes()?)? + HEADROOM_BYTES;
+                let used_bytes = usize::try_from(members.used_bytes()?)?;
+                let lowest_bytes = used_bytes + store.leased_bytes().await? + HEADROOM_BYTES;
                 let wanted_bytes = lowest_bytes.max(self.limit_bytes / 3 * 2);
                 self.set_limit(wanted_bytes.min(self.limit_bytes)).await
             }

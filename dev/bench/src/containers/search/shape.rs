@@ -42,7 +42,7 @@ pub(super) enum Step {
     AddMemory {
         mib: usize,
     },
-    /// Lowers the limit by a third, or to what the members use.
+    /// Lowers the limit by a third, or to what the members use and have set aside for the lease.
     TakeMemory,
     /// Deletes everything and compacts. Then each member must take a put.
     Recover,

@@ -77,6 +77,15 @@ impl<'a> Store<'a> {
         Ok(response.count)
     }
 
+    /// The most that the manual counts as used for the end of the lease, which nobody can refuse.
+    pub(super) async fn leased_bytes(&self) -> Result<usize> {
+        let Shape { is_in_memory, key_bytes, leased_quarters, .. } = self.shape;
+        let price_bytes = if is_in_memory { 170 + key_bytes } else { 64 };
+
+        let keys = u64::try_from(self.count().await?)? * leased_quarters / 4;
+        Ok(usize::try_from(keys)? * price_bytes)
+    }
+
     pub(super) async fn fill(&mut self) -> Result<()> {
         let connection = self.client().await?.connection;
         let grant = LeaseGrantRequest { id: self.lease, ttl: LEASE_TTL_S };
