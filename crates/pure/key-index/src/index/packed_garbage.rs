@@ -29,7 +29,7 @@ const RUN_VERSIONS: usize = 32 << 10;
 #[derive(Default)]
 pub(super) struct PackedGarbage {
     dropped: DroppedVersions,
-    /// Otherwise each version leaves at once. The runs of many indexes would add up.
+    /// Whether versions are sorted into runs. Not for tenants, whose runs would add up.
     has_runs: bool,
     /// A heap, so that no slice has to sort it.
     run: BinaryHeap<Reverse<Forgotten>>,

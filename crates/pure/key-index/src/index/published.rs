@@ -42,9 +42,9 @@ use crate::types::Revision;
 pub(super) const RING_REVISIONS: u16 = 1000;
 /// The same for one of many indexes. Each tree keeps the nodes that were replaced since, also while its index is idle.
 pub(super) const RING_REVISIONS_SMALL: u16 = 30;
-/// A tree leaves the ring early when it keeps at most so many bytes that newer ones have replaced.
-/// Each write may replace some KiB, so a thousand large transactions would keep more than millions
-/// of keys.
+/// A tree leaves the ring early when it keeps so many bytes that newer ones have replaced. A small
+/// member lowers this bound. Each write may replace some KiB, so a thousand large transactions
+/// would keep more than millions of keys.
 const RING_BYTES_MAX: u64 = 8 << 20;
 /// The size of the liveness changes that a published tree remembers: some 16,000. With more,
 /// counting the keys of a revision that it covers would be slower than visiting them.

@@ -36,8 +36,8 @@ impl RocksSettings {
         self.background_jobs - (self.background_jobs / 4).max(1)
     }
 
-    /// Shrinks the sizes that no flag has set, so that they fit a small memory limit. Any cache
-    /// counts as full, so that of a flag must leave room for the process and some keys too.
+    /// Shrinks the default sizes, so that they fit a small memory limit. The cache counts as used
+    /// memory, so a size from a flag shrinks too if it leaves no room for the process and its keys.
     ///
     /// The cache grows again with the limit. Otherwise a member would take more data than fits
     /// beside the cache of one that has restarted.
