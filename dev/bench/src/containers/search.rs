@@ -143,7 +143,7 @@ impl Search<'_> {
             Step::Delete(deletion) => watching(members, store.delete(deletion)).await,
             Step::Compact => watching(members, store.compact()).await,
             Step::Revoke => watching(members, store.revoke()).await,
-            Step::ReadSlowly => watching(members, store.read_slowly()).await,
+            Step::Read => watching(members, store.read()).await,
             Step::Recover => watching(members, store.recover()).await,
             Step::Restart { member } => {
                 members.kill(member);

@@ -21,7 +21,8 @@ fn the_default_engine_serves_in_a_small_container() {
 #[test]
 fn members_outlast_some_seeds_of_the_search() {
     // Both engines, one and three members, restarts, backlogs and slow readers.
-    for seed in ["0", "1", "2", "101", "103", "105", "2015", "2017", "4002", "5058", "8005"] {
+    for seed in ["0", "1", "2", "101", "103", "105", "2015", "2017", "4002", "5050", "5058", "8005"]
+    {
         let Some(steps) = run_in_cgroups(&["memory-search", "--first-seed", seed]) else { return };
         assert!(steps.contains(" passes"), "{steps}");
     }

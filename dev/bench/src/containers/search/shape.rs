@@ -30,7 +30,7 @@ pub(super) enum Step {
     Delete(Deletion),
     Compact,
     Revoke,
-    ReadSlowly,
+    Read,
     /// Kills a member and starts it.
     Restart {
         member: usize,
@@ -89,7 +89,7 @@ impl Shape {
             0 | 1 => Step::Fill,
             2 => Step::Compact,
             3 if self.leased_quarters > 0 => Step::Revoke,
-            4 => Step::ReadSlowly,
+            4 => Step::Read,
             5 if self.container.members > 1 => Step::ChurnWithout { member },
             5 | 6 => Step::Restart { member },
             7 => Step::AddMemory { mib: pick(rng, &[16, 64]) },

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Error, Result, ensure};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use metastore_proto::etcdserverpb::request_op::Request;
+use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
     LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -17,7 +18,7 @@ use metastore_proto::metastore::v1::{KeyspaceCreateRequest, KeyspaceResponse};
 use tokio::time::{Instant, sleep};
 
 use super::shape::{Deletion, Shape};
-use crate::client::{Connection, method};
+use crate::client::{Connection, Rejection, method};
 use crate::containers::dataset::prefix_range;
 use crate::containers::retrying::{Client, Target, is_no_space, is_transient};
 use crate::containers::watcher::Watcher;
@@ -42,10 +43,25 @@ const COMPACTIONS_MAX: usize = 1000;
 const PART_KEYS_MIN: u64 = 100;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-const SLOW_READERS: usize = 6;
-const SLOW_LIST_BYTES: usize = 1 << 20;
-/// A slow reader makes the server wait for a round trip after so many bytes.
-const SLOW_WINDOW_BYTES: u32 = 4 << 10;
+/// Even a full member must serve a list of so many keys.
+const PAGE_KEYS: i64 = 2000;
+const SLOW_READERS: Readers =
+    Readers { count: 6, in_transactions: 0, list_bytes: 1 << 20, window_bytes: 4 << 10 };
+/// Their lists are small enough to be sent whole.
+const MANY_READERS: Readers =
+    Readers { count: 64, in_transactions: 32, list_bytes: 256 << 10, window_bytes: 64 << 10 };
+
+/// Clients that list at the same time, each on its own connection.
+#[derive(Clone, Copy)]
+struct Readers {
+    count: usize,
+    /// So many of them send their range in a transaction.
+    in_transactions: usize,
+    /// The size of the keys and values of a list.
+    list_bytes: usize,
+    /// A reader makes the server wait for a round trip after so many bytes.
+    window_bytes: u32,
+}
 
 pub(super) struct Store<'a> {
     target: &'a Target,
@@ -172,19 +188,52 @@ impl<'a> Store<'a> {
         }
     }
 
-    /// Readers that never pause must all get their list.
-    pub(super) async fn read_slowly(&self) -> Result<()> {
-        let limit = (SLOW_LIST_BYTES / (self.shape.key_bytes + self.shape.value_bytes)) as i64;
-        let request = RangeRequest { limit, ..prefix_range(PREFIX) };
+    /// Readers that never pause must all get their list: first a few slow ones, and then a crowd.
+    pub(super) async fn read(&self) -> Result<()> {
+        self.read_at_once(SLOW_READERS).await.context("slow readers")?;
+        self.read_at_once(MANY_READERS).await.context("many readers")
+    }
 
-        let read = async |_| {
-            let address = self.target.addresses[self.through % self.target.addresses.len()];
-            let connection = Connection::open_with_window(address, SLOW_WINDOW_BYTES).await?;
-            let list: RangeResponse = self.wrap(connection).call(method::RANGE, &request).await?;
-            ensure!(list.kvs.len() as i64 == list.count.min(limit), "a list is not whole");
-            Ok(())
+    async fn read_at_once(&self, readers: Readers) -> Result<()> {
+        let read = |index| self.list(readers, index < readers.in_transactions);
+        try_join_all((0..readers.count).map(read)).await.map(drop)
+    }
+
+    /// Reads the first keys. If they need more memory than is free, it asks for fewer, as the manual
+    /// says. If the member has no room for its connection, it connects again.
+    async fn list(&self, readers: Readers, in_transaction: bool) -> Result<()> {
+        let address = self.target.addresses[self.through % self.target.addresses.len()];
+        let mut limit =
+            (readers.list_bytes / (self.shape.key_bytes + self.shape.value_bytes)) as i64;
+        let mut kept = None;
+
+        let attempt = async || {
+            let connection = match kept.take() {
+                Some(connection) => connection,
+                None => {
+                    let connection = Connection::open_with_window(address, readers.window_bytes);
+                    self.wrap(connection.await?).connection
+                }
+            };
+
+            let range = RangeRequest { limit, ..prefix_range(PREFIX) };
+            let result = match in_transaction {
+                true => list_in_transaction(&connection, range).await,
+                false => connection.call(method::RANGE, &range).await,
+            };
+
+            if let Err(error) = &result {
+                kept = error.is::<Rejection>().then_some(connection);
+                if says(error, "more memory") {
+                    limit = (limit / 2).max(limit.min(PAGE_KEYS));
+                }
+            }
+            result
         };
-        try_join_all((0..SLOW_READERS).map(read)).await.map(drop)
+
+        let list = self.target.retry(attempt).await?;
+        ensure!(list.kvs.len() as i64 == list.count.min(limit), "a list is not whole");
+        Ok(())
     }
 
     pub(super) async fn churn(&mut self) -> Result<()> {
@@ -258,6 +307,20 @@ impl<'a> Store<'a> {
         let mut rng = fastrand::Rng::with_seed(number);
         key.resize_with(self.shape.key_bytes, || rng.alphanumeric() as u8);
         key.into()
+    }
+}
+
+async fn list_in_transaction(
+    connection: &Connection,
+    range: RangeRequest,
+) -> Result<RangeResponse> {
+    let success = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
+    let request = TxnRequest { success, ..Default::default() };
+
+    let mut response: TxnResponse = connection.call(method::TXN, &request).await?;
+    match response.responses.pop().and_then(|it| it.response) {
+        Some(Response::ResponseRange(list)) => Ok(list),
+        _ => Err(Error::msg("a transaction lacks its list")),
     }
 }
 
