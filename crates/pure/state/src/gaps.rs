@@ -20,6 +20,9 @@ const GAP_BYTES: usize = 17;
 /// Gaps share buffers of this size.
 const BUFFER_BYTES: usize = 60 * GAP_BYTES;
 
+/// What [`read`] takes for a value besides its bytes: its place in several lists, and its handles.
+pub const READ_OVERHEAD_BYTES: usize = 192;
+
 #[derive(Clone, Copy, Debug)]
 pub struct Gap {
     pub version: Version,
@@ -35,6 +38,25 @@ impl Gap {
 
         let version = Version { main: Revision(fields.get_i64()), sub: fields.get_u32() };
         Some(Gap { version, wire_bytes: fields.get_u32() as usize })
+    }
+}
+
+/// The values of some gaps.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UnreadSize {
+    count: u64,
+    pub wire_bytes: u64,
+}
+
+impl UnreadSize {
+    /// With one more value.
+    pub(crate) fn and(self, wire_bytes: u64) -> UnreadSize {
+        UnreadSize { count: self.count + 1, wire_bytes: self.wire_bytes + wire_bytes }
+    }
+
+    /// What it takes to read them at once.
+    pub fn memory_bytes(self) -> u64 {
+        self.wire_bytes + self.count * READ_OVERHEAD_BYTES as u64
     }
 }
 
@@ -101,12 +123,13 @@ pub trait KeyValues: Send {
     }
 
     /// The size of the values that it lacks.
-    fn unread_bytes(&mut self) -> usize {
-        let mut bytes = 0;
+    fn unread_size(&mut self) -> UnreadSize {
+        let mut size = UnreadSize::default();
         self.visit(&mut |kvs| {
-            bytes += kvs.iter().filter_map(|kv| Some(Gap::of(kv)?.wire_bytes)).sum::<usize>();
+            let sizes = kvs.iter().filter_map(|kv| Some(Gap::of(kv)?.wire_bytes as u64));
+            size = sizes.fold(size, UnreadSize::and);
         });
-        bytes
+        size
     }
 
     /// Takes the records of [`KeyValues::gaps`], in that order.

@@ -37,6 +37,9 @@ pub const PARTS_MIN: usize = 8;
 /// One of so many slots is spare.
 const SPARE_DIVISOR: u64 = 16;
 
+/// A lack of memory leaves so many slots.
+const SLOTS_MIN: u64 = 64;
+
 /// How long a client may take to begin its protocol. All known clients speak first and at once.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -62,7 +65,7 @@ pub struct EndpointSlots {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct SlotCounts {
-    /// The slots that exist however little memory is free. Never above `max`.
+    /// The slots that exist unless the member is nearly full. Never above `max`.
     min: u64,
     max: u64,
     /// `--max-connections-per-source`.
@@ -157,11 +160,21 @@ impl EndpointSlots {
     /// Keeps the number of slots ahead of the connections while more memory is free than they use. Otherwise the number only falls
     /// as connections end, so that growing data does not take the spare slots.
     fn follow_memory(&self) {
-        let (counts, taken) = (*self.counts.lock(), self.slots.taken());
+        let (counts, taken) = (self.counts(), self.slots.taken());
         let ahead = taken + 2 * counts.spare();
         let may_grow = self.admission.free_memory_bytes() > taken * CONNECTION_BYTES;
         let wanted = if may_grow { ahead } else { ahead.min(self.slots.max()) };
         self.slots.set_max(wanted.clamp(counts.min, counts.max));
+    }
+
+    /// The least number of slots would not fit into the reserve. So it is at most half of the
+    /// memory that connections use or could still use.
+    fn counts(&self) -> SlotCounts {
+        let counts = *self.counts.lock();
+        let usable_count = self.admission.usable_memory_bytes() / CONNECTION_BYTES;
+
+        let fitting = usable_count.midpoint(self.slots.taken()).max(SLOTS_MIN);
+        SlotCounts { min: counts.min.min(fitting), ..counts }
     }
 
     /// The slots that are free, or that [`EndpointSlots::follow_memory`] would still add.
@@ -181,7 +194,7 @@ impl ConnectionSlot {
 
     /// Counts the connection for its address; `None` if that has as many as it may have.
     pub fn count_for(&self, client: &Client) -> Option<Reservation> {
-        let (counts, slots) = (*self.endpoint.counts.lock(), &self.endpoint.slots);
+        let (counts, slots) = (self.endpoint.counts(), &self.endpoint.slots);
         // An address that has half of all slots gets no spare one.
         let is_spare = slots.taken() + counts.spare() > slots.max();
         let default = if is_spare { slots.max().div_ceil(2) } else { u64::MAX };
@@ -204,7 +217,7 @@ impl ConnectionSlot {
             let (own, free) = (tenant.connections(), self.endpoint.free_count());
             let is_fair = own <= free + 1;
             // Even with a high limit, a tenant leaves the spare slots to the others.
-            let leaves_spare = is_fair || free >= self.endpoint.counts.lock().spare();
+            let leaves_spare = is_fair || free >= self.endpoint.counts().spare();
             let fits = if own_max == 0 { is_fair } else { own <= own_max && leaves_spare };
             fits.then_some(counted)
         };
@@ -332,6 +345,18 @@ mod tests {
         assert_eq!(fill(&slots, 8).await.len(), 10, "the spare slots stay");
         drop(proxy);
         assert_eq!(fill(&slots, 7).await.len(), 150);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_member_takes_only_the_connections_that_fit() {
+        let (_limits, slots) = endpoint(1600);
+        slots.admission.set_memory(0, MemoryRoom::Full);
+
+        let crowd = fill(&slots, 7).await;
+        assert_eq!((crowd.len(), fill(&slots, 8).await.len()), (60, 4));
+
+        free_memory_for(&slots, 3200);
+        assert_eq!(crowd.len() + fill(&slots, 7).await.len(), 1500);
     }
 
     #[tokio::test(start_paused = true)]

@@ -51,8 +51,14 @@ use state::memory_room::MemoryRoom;
 /// The three budgets of clients each get one of so many parts of the free memory.
 const FREE_MEMORY_PARTS: u64 = 3;
 
-/// They shrink no further than to their shares divided by this, if that fits into the reserve.
+/// They shrink no further than to their shares, or the usable memory, divided by this.
 const SHARE_DIVISOR_MAX: u64 = 4;
+/// So much counts as usable in any case, so that small requests and pieces are always served.
+const USABLE_BYTES_MIN: u64 = 4 << 20;
+
+/// What a container pays for besides the samples: page tables, stacks of the kernel, open files,
+/// unwritten pages and the code that runs. It takes a quarter of a small member's reserve.
+const KERNEL_BYTES: u64 = 3 << 20;
 
 /// The budgets and clients of a member. [`Shares`] describes each budget.
 #[derive(Debug)]
@@ -71,7 +77,9 @@ pub struct Admission {
     pub stalled: StalledClients<ConnectionSlot>,
     /// The limit less the memory of the process and the reserve.
     free_bytes: AtomicU64,
-    /// The most that one response may take of it, or of the reserve.
+    /// The limit less the memory of the process and the kernel.
+    usable_bytes: AtomicU64,
+    /// The most that one response may take of the free memory, or of the reserve.
     response_bytes: AtomicU64,
     room: AtomicU8,
     are_others_filled: AtomicBool,
@@ -94,6 +102,7 @@ impl Admission {
             holds: Holds::default(),
             stalled: StalledClients::new(),
             free_bytes: AtomicU64::new(u64::MAX - shares.reserve),
+            usable_bytes: AtomicU64::new(u64::MAX),
             response_bytes: AtomicU64::new(u64::MAX / 2),
             room: AtomicU8::new(MemoryRoom::Enough as u8),
             are_others_filled: AtomicBool::new(false),
@@ -131,8 +140,10 @@ impl Admission {
             ..
         } = self.shares();
         let free_bytes = unused_bytes.saturating_sub(reserve);
-        let response_bytes = (free_bytes / 3 * 2).max(unused_bytes.min(reserve) / 3);
+        let usable_bytes = unused_bytes.saturating_sub(KERNEL_BYTES);
+        let response_bytes = (free_bytes / 3 * 2).max(usable_bytes.min(reserve) / 3);
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.usable_bytes.store(usable_bytes, Ordering::Relaxed);
         self.response_bytes.store(response_bytes, Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
 
@@ -147,7 +158,7 @@ impl Admission {
             // It shrinks only as reservations end. Otherwise a client that holds its seven eighths
             // would suddenly hold all of it.
             let kept = (budget.taken() / 7 * 8).min(budget.max());
-            let least = share.min(unused_bytes.max(reserve)) / SHARE_DIVISOR_MAX;
+            let least = share.min(usable_bytes.max(USABLE_BYTES_MIN)) / SHARE_DIVISOR_MAX;
             budget.set_max(size.max(kept).max(least));
         }
 
@@ -191,6 +202,11 @@ impl Admission {
     /// The limit less the memory of the process and the reserve, as of the last sample.
     pub fn free_memory_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The same with the part of the reserve that the kernel does not need.
+    pub(crate) fn usable_memory_bytes(&self) -> u64 {
+        self.usable_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory that requests and messages have reserved.
@@ -241,7 +257,9 @@ mod tests {
             [requests, streams, lists].map(|budget| budget.max() >> 20)
         };
         assert_eq!(sizes_mib("--name=a", 482), [150, 150, 150]);
-        assert_eq!(sizes_mib("--name=a", 10), [16, 16, 8]);
+        assert_eq!(sizes_mib("--name=a", 67), [16, 16, 11]);
+        assert_eq!(sizes_mib("--name=a", 11), [2, 2, 2]);
+        assert_eq!(sizes_mib("--name=a", 0), [1, 1, 1]);
         assert_eq!(sizes_mib("--max-in-flight-bytes=419430400", 482), [400, 150, 150]);
         assert_eq!(sizes_mib("--max-unread-bytes=1048576", 482), [150, 1, 1]);
     }
@@ -257,7 +275,7 @@ mod tests {
 
         drop(held);
         admission.set_memory(50 << 20, MemoryRoom::Enough);
-        assert_eq!(admission.requests.max(), 16 << 20);
+        assert_eq!(admission.requests.max(), (47 << 20) / 4);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::command::Range;
 use crate::engine::EngineError;
-use crate::gaps::Gaps;
+use crate::gaps::{Gaps, UnreadSize};
 use crate::mvcc::keys::Keys;
 use crate::mvcc::range::{
     in_key_order, key_only, needs_whole_range, passes, signed_count, sort_order, sort_target,
@@ -30,7 +30,7 @@ const SURPLUS_KEYS_MIN: usize = 4096;
 pub struct Collector<'a> {
     /// Sets its reservation to so many bytes, or returns `false`.
     reserve: Option<&'a mut dyn FnMut(u64) -> bool>,
-    /// The values that it may still read from the engine.
+    /// The memory for the values that it may still read from the engine.
     read_bytes_left: u64,
     /// The memory of the ranges that it has returned.
     held_bytes: u64,
@@ -179,8 +179,9 @@ impl<'a> Collector<'a> {
         }
 
         // Twice their size, so that the sort leaves memory to the other requests of its client.
-        if self.reserve(keys_bytes + 2 * unread_bytes(records)).is_ok() {
-            self.reserve(keys_bytes + unread_bytes(records))?;
+        let values_bytes = unread_size(records).memory_bytes();
+        if self.reserve(keys_bytes + 2 * values_bytes).is_ok() {
+            self.reserve(keys_bytes + values_bytes)?;
             let values = keys.resolve_all(records.to_vec())?;
             let mut order: Vec<usize> = (0..records.len()).collect();
             order.sort_by(|a, b| compare(&values[*a], &values[*b]));
@@ -221,10 +222,13 @@ impl<'a> Collector<'a> {
             return Ok(records.into_iter().map(|record| key_only(&record)).collect());
         }
 
-        let bytes = unread_bytes(&records);
-        if (1..=self.read_bytes_left).contains(&bytes) {
+        let size = unread_size(&records);
+        let fits = (1..=self.read_bytes_left).contains(&size.memory_bytes())
+            && self.reserve(records.len() as u64 * KV_BYTES + size.memory_bytes()).is_ok();
+        if fits {
             records = keys.resolve_all(records)?;
-            self.read_bytes_left -= bytes;
+            self.read_bytes_left -= size.memory_bytes();
+            self.held_bytes += size.wire_bytes;
         }
 
         self.held_bytes += records.len() as u64 * KV_BYTES;
@@ -266,6 +270,7 @@ pub(crate) fn memory_bytes(record: &Record, query: &Range) -> u64 {
     if is_shared { KV_BYTES } else { 2 * KV_BYTES + record.key().len() as u64 }
 }
 
-fn unread_bytes(records: &[Record]) -> u64 {
-    records.iter().filter(|it| it.kind() == RecordKind::Stored).map(Record::wire_bytes).sum()
+fn unread_size(records: &[Record]) -> UnreadSize {
+    let stored = records.iter().filter(|it| it.kind() == RecordKind::Stored);
+    stored.map(Record::wire_bytes).fold(UnreadSize::default(), UnreadSize::and)
 }

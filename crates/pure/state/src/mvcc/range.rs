@@ -281,6 +281,16 @@ impl RangeCursor {
         keys
     }
 
+    /// The number of keys in all its steps. It visits them, unless [`RangeCursor::counts_at_once`].
+    pub fn keys_count(&self) -> u64 {
+        let count = self.view.count_page(&self.query.keys());
+        self.left.map_or(count, |left| count.min(self.returned + left))
+    }
+
+    pub fn counts_at_once(&self) -> bool {
+        self.view.index().counts_at_once()
+    }
+
     /// Has the values of the gaps. `None` if there can be none.
     pub fn values(&self) -> Option<Arc<dyn EngineView>> {
         let has_gaps = !self.view.keeps_values_resident() && !self.query.keys_only;
@@ -289,7 +299,7 @@ impl RangeCursor {
 
     /// Whether [`RangeCursor::next_keys`] takes a bounded time: it does not count by visiting keys.
     pub fn has_short_steps(&self) -> bool {
-        self.view.index().counts_at_once() || self.left.is_none() && !self.query.count_only
+        self.counts_at_once() || self.left.is_none() && !self.query.count_only
     }
 
     /// The revision that the sweep cannot pass while this cursor exists.

@@ -196,7 +196,7 @@ impl MemoryBudget {
 
     pub(crate) fn for_keys(&self) -> KeysMemory {
         let limit = self.0.admission.response_limit(&self.0.requests);
-        KeysMemory { reservation: self.0.requests.empty(), limit, bytes: 0 }
+        KeysMemory { reservation: self.0.requests.empty(), limit, bytes: 0, wanted_bytes: 0 }
     }
 }
 
@@ -205,8 +205,9 @@ pub(crate) struct KeysMemory {
     reservation: Reservation,
     /// As of the beginning of the read, whose own keys lower the free memory.
     limit: ResponseLimit,
-    /// What it has last asked for.
     bytes: u64,
+    /// What it has last asked for.
+    wanted_bytes: u64,
 }
 
 impl KeysMemory {
@@ -216,13 +217,19 @@ impl KeysMemory {
 
     #[must_use]
     pub(crate) fn resize(&mut self, bytes: u64) -> bool {
-        self.bytes = bytes;
-        self.limit.charge_for(bytes).is_some_and(|charged| self.reservation.resize(charged))
+        let fits = self.limit.charge_for(bytes).is_some_and(|it| self.reservation.resize(it));
+        self.wanted_bytes = bytes;
+        self.bytes = if fits { bytes } else { self.bytes };
+        fits
+    }
+
+    pub(crate) fn grow(&mut self, bytes: u64) -> Result<()> {
+        if self.resize(self.bytes + bytes) { Ok(()) } else { Err(self.refusal()) }
     }
 
     /// Why [`KeysMemory::resize`] has failed.
     pub(crate) fn refusal(&self) -> EtcdError {
-        if self.bytes > self.limit.bytes_max { too_large_for_memory() } else { no_memory() }
+        if self.wanted_bytes > self.limit.bytes_max { too_large_for_memory() } else { no_memory() }
     }
 }
 

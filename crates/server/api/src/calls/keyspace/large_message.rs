@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
-use state::gaps::{KeyValues, wire_bytes};
+use state::gaps::{Gap, KeyValues, READ_OVERHEAD_BYTES, wire_bytes};
 
 /// Its key-values may be [gaps](state::gaps).
 #[derive(Default)]
@@ -63,16 +63,19 @@ impl LargeMessage {
         self.bytes
     }
 
-    /// Removes at most `bytes_max` bytes from the front, or one larger key-value.
+    /// Removes from the front what takes at most `bytes_max` bytes to read, or one larger key-value.
     pub(super) fn split_piece(&mut self, bytes_max: usize) -> LargeMessage {
         let mut piece = LargeMessage::default();
+        let mut overhead_bytes = 0;
+
         while let Some(part) = self.parts.front_mut().filter(|_| piece.bytes < bytes_max) {
             match part {
                 Part::Encoded(bytes) => piece.push_encoded(std::mem::take(bytes)),
                 Part::Kvs { field, kvs } => {
                     let fits = |kv: &&Bytes| {
+                        overhead_bytes += Gap::of(kv).map_or(0, |_| READ_OVERHEAD_BYTES);
                         let with_it = piece.bytes + field_bytes(*field, kv);
-                        let fits = piece.bytes == 0 || with_it <= bytes_max;
+                        let fits = piece.bytes == 0 || with_it + overhead_bytes <= bytes_max;
                         piece.bytes = if fits { with_it } else { piece.bytes };
                         fits
                     };

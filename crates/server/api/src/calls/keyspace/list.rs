@@ -46,9 +46,10 @@ impl KeyspaceApi {
             return self.list_in_key_order(caller, request);
         }
 
-        let (mut totals, unread) = self.read(caller, request).await?;
+        let (mut totals, mut unread) = self.read(caller, request).await?;
+        let keys_bytes = unread.charge_keys(caller.memory(), totals.kvs.len())?;
         let values_bytes = totals.kvs.iter().map(Bytes::len).sum::<usize>().min(WHOLE_LIST_BYTES);
-        let memory = caller.memory().hold_large(values_bytes as u64, unread.keys_bytes()).await?;
+        let memory = caller.memory().hold_large(values_bytes as u64, keys_bytes).await?;
 
         let kvs = std::mem::take(&mut totals.kvs).into_iter();
         let source = Source::Sorted { kvs, totals, view: unread.view, _memory: memory };
@@ -96,13 +97,9 @@ impl List {
     /// The same with gaps for the values that are on disk.
     pub(super) async fn next_keys(&mut self, bytes_max: usize) -> Result<Collected<RangeChunk>> {
         let Some(source) = self.source.take() else { return Err(EtcdError::StorageFailed) };
-        let chunk = match source.with(|it| it.has_short_steps().then(|| it.next(bytes_max)))? {
-            Some(chunk) => chunk,
-            None => {
-                let source = source.clone();
-                self.threads.run_boxed(move |_| source.with(|it| it.next(bytes_max))).await??
-            }
-        };
+        let chunk =
+            self.step(&source, Source::has_short_steps, move |it| it.next(bytes_max)).await?;
+
         if let Some(pace) = &self.pace {
             pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
         }
@@ -111,11 +108,43 @@ impl List {
         self.source = Some(source);
         Ok(Collected { outcome: chunk, view })
     }
+
+    /// The number of keys in all chunks of a list in key order.
+    pub(super) async fn keys_count(&self) -> Result<u64> {
+        let source = self.source.as_ref().ok_or(EtcdError::StorageFailed)?;
+        self.step(source, Source::counts_at_once, |it| it.keys_count()).await
+    }
+
+    /// Does `work` on this thread if it is short, and otherwise on a reader thread.
+    async fn step<T: Send + 'static>(
+        &self,
+        source: &Held<Source>,
+        is_short: fn(&Source) -> bool,
+        work: impl Fn(&mut Source) -> T + Send + 'static,
+    ) -> Result<T> {
+        if let Some(done) = source.with(|it| is_short(it).then(|| work(it)))? {
+            return Ok(done);
+        }
+
+        let source = source.clone();
+        Ok(self.threads.run_boxed(move |_| source.with(work)).await??)
+    }
 }
 
 impl Source {
     fn has_short_steps(&self) -> bool {
         !matches!(self, Source::Cursor(cursor) if !cursor.has_short_steps())
+    }
+
+    fn counts_at_once(&self) -> bool {
+        !matches!(self, Source::Cursor(cursor) if !cursor.counts_at_once())
+    }
+
+    fn keys_count(&self) -> u64 {
+        match self {
+            Source::Cursor(cursor) => cursor.keys_count(),
+            Source::Sorted { kvs, .. } => kvs.len() as u64,
+        }
     }
 
     fn next(&mut self, bytes_max: usize) -> RangeChunk {

@@ -18,7 +18,6 @@ use futures_util::stream::{BoxStream, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use state::engine::{EngineError, EngineView};
 use state::gaps::KeyValues as _;
-use state::mvcc::collector::KV_BYTES;
 use telemetry::metrics::METRICS;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use watch::LargeResponse;
@@ -73,12 +72,13 @@ impl KeyspaceApi {
         let piece_bytes =
             if unread.has_gaps() { read_piece_bytes(caller.memory()) } else { PIECE_BYTES };
         let bytes = Window::bytes(message.encoded_len(), piece_bytes.max(message.kv_bytes_max));
-        let keys_bytes = unread.keys_bytes().max(message.kvs_count as u64 * KV_BYTES);
+        let keys_bytes = unread.charge_keys(caller.memory(), message.kvs_count);
 
         let threads = unread.has_gaps().then(|| self.shared.readers.clone());
         let rest = self.store.keep_response(None, (message, unread.view.take()));
 
         Box::pin(async move {
+            let keys_bytes = keys_bytes.map_err(|error| unread.failure(error))?;
             let window = caller.memory().hold_large(bytes, keys_bytes).await.map(Window::new);
             let window = window.map_err(|error| unread.failure(error))?;
 

@@ -16,6 +16,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use state::command::{Range, Txn};
 use state::engine::EngineError;
@@ -46,6 +47,9 @@ const INLINE_STORED_LIST_KEYS: usize = 64;
 /// Bytes of key-values that one step of a read collects. Some 100 µs of work: a put whose connection
 /// shares the thread waits no longer.
 const READ_STEP_BYTES: usize = 512 << 10;
+
+/// The overhead of a request covers keys that take so much.
+const UNCHARGED_KEYS_BYTES: u64 = 2 << 10;
 
 impl KeyspaceApi {
     /// Waits until a read sees every write that was acknowledged before it.
@@ -116,7 +120,7 @@ impl KeyspaceApi {
 
             let list = self.list_in_key_order(caller, request)?;
             let (mut outcome, mut unread) = with_unread(collect(list, caller, query).await?);
-            self.read_if_small(&mut outcome, &mut unread).await?;
+            self.read_if_small(caller, &mut outcome, &mut unread).await?;
             Ok((outcome, unread))
         })
     }
@@ -174,33 +178,45 @@ impl KeyspaceApi {
 }
 
 /// Finds all keys of a list, and lets other tasks run between the steps.
+///
+/// It counts them after the first step. So a list that does not fit is refused before it has taken
+/// much, and one that fits is allocated once.
 async fn collect(
     mut list: List,
     caller: &Caller,
     query: &Range,
 ) -> Result<(Collected<RangeOutcome>, Option<KeysMemory>)> {
-    let mut kvs = Vec::new();
+    let Collected { outcome: mut chunk, mut view } = list.next_keys(READ_STEP_BYTES).await?;
     let mut memory = None;
-    loop {
-        let Collected { outcome: mut chunk, view } = list.next_keys(READ_STEP_BYTES).await?;
-        let copies =
-            chunk.kvs.iter().filter(|_| query.keys_only).map(|kv| KV_BYTES + kv.len() as u64);
-        let bytes = chunk.kvs.len() as u64 * KV_BYTES + copies.sum::<u64>();
-        if kvs.is_empty() {
-            kvs = chunk.kvs;
-        } else {
-            kvs.append(&mut chunk.kvs);
-        }
+    let mut charge = |bytes| match memory {
+        None if bytes <= UNCHARGED_KEYS_BYTES => Ok(()),
+        _ => memory.get_or_insert_with(|| caller.memory().for_keys()).grow(bytes),
+    };
 
+    let mut kvs = std::mem::take(&mut chunk.kvs);
+    charge(kvs.len() as u64 * KV_BYTES + copied_bytes(&kvs, query))?;
+
+    if chunk.end.is_none() {
+        let keys_left = list.keys_count().await? - kvs.len() as u64;
+        charge(keys_left * KV_BYTES)?;
+        kvs.reserve_exact(usize::try_from(keys_left).expect("the keys are in memory"));
+    }
+
+    loop {
         if let Some(totals) = chunk.end {
             return Ok((Collected { outcome: RangeOutcome { kvs, ..totals }, view }, memory));
         }
-        let memory = memory.get_or_insert_with(|| caller.memory().for_keys());
-        if !memory.resize(memory.bytes() + bytes) {
-            return Err(memory.refusal());
-        }
         tokio::task::yield_now().await;
+
+        Collected { outcome: chunk, view } = list.next_keys(READ_STEP_BYTES).await?;
+        charge(copied_bytes(&chunk.kvs, query))?;
+        kvs.append(&mut chunk.kvs);
     }
+}
+
+/// Keys without their values are copies. Other key-values are shared with the engine, or gaps.
+fn copied_bytes(kvs: &[Bytes], query: &Range) -> u64 {
+    if query.keys_only { kvs.iter().map(|kv| KV_BYTES + kv.len() as u64).sum() } else { 0 }
 }
 
 /// Tries to read a whole list on this thread. `None` means that it must be read in steps.
@@ -244,7 +260,6 @@ fn read_within<T>(
 
 #[cfg(test)]
 pub(super) mod tests {
-    use bytes::Bytes;
     use state::alarms::Quota;
     use state::apply::{CommittedEntry, Payload};
     use state::command::{

@@ -6,13 +6,13 @@ use admission::Pool;
 use futures_util::future::BoxFuture;
 use state::engine::EngineView;
 use state::gaps::{self, Gap, KeyValues};
-use state::mvcc::collector::Collector;
+use state::mvcc::collector::{Collector, KV_BYTES};
 use state::mvcc::range::ReadError;
 use state::outcome::Outcome;
 use state::unread::UnreadValues;
 use state::view::ReadBudget;
 
-use crate::limits::memory_budget::KeysMemory;
+use crate::limits::memory_budget::{KeysMemory, MemoryBudget};
 use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
 
 /// Responses with up to this many bytes of key-values are read and encoded at once.
@@ -25,7 +25,7 @@ const INLINE_VALUES_MAX: usize = 8;
 const SPLIT_VALUES_MIN: usize = 32;
 
 /// Values up to this size need not wait for others: each request is charged as much anyway.
-const UNPACED_BYTES_MAX: usize = 4 << 10;
+const UNPACED_BYTES_MAX: u64 = 4 << 10;
 
 /// A reply that has gaps instead of its values if it is large.
 pub struct PartialReply<T> {
@@ -52,8 +52,11 @@ impl Unread {
         self.view.is_some()
     }
 
-    pub(super) fn keys_bytes(&self) -> u64 {
-        self.memory.as_ref().map_or(0, KeysMemory::bytes)
+    /// Charges so many keys unless the read has done that, and returns all that it has charged.
+    pub(super) fn charge_keys(&mut self, budget: &MemoryBudget, count: usize) -> Result<u64> {
+        let memory = self.memory.get_or_insert_with(|| budget.for_keys());
+        memory.grow((count as u64 * KV_BYTES).saturating_sub(memory.bytes()))?;
+        Ok(memory.bytes())
     }
 
     /// After a write, each failure becomes a timeout. From another error, the client could conclude
@@ -85,27 +88,35 @@ impl KeyspaceApi {
                 };
             }
 
-            self.read_if_small(&mut reply.outcome, &mut unread).await?;
+            self.read_if_small(caller, &mut reply.outcome, &mut unread).await?;
             Ok::<_, EtcdError>(PartialReply { reply, unread })
         };
         Box::pin(futures_util::TryFutureExt::map_err(read, |_| EtcdError::Timeout))
     }
 
-    /// Fills the gaps of a response that will not be sent in pieces.
+    /// Fills the gaps of a response if it is small and its values fit into the memory now. Other
+    /// responses keep their gaps, and wait for the memory of their pieces.
     pub(super) async fn read_if_small(
         &self,
+        caller: &Caller,
         outcome: &mut dyn KeyValues,
         unread: &mut Unread,
     ) -> Result<()> {
-        if !unread.has_gaps() {
+        let Some(view) = unread.view.clone() else { return Ok(()) };
+        let size = outcome.unread_size();
+        if size.wire_bytes > WHOLE_LIST_BYTES as u64 {
             return Ok(());
         }
-        let bytes = outcome.unread_bytes();
-        let Some(view) = unread.view.take_if(|_| bytes <= WHOLE_LIST_BYTES) else { return Ok(()) };
 
-        // The values are charged only when the thread of the caller has encoded them.
         let threads = &self.shared.readers;
-        let _permit = if bytes > UNPACED_BYTES_MAX { Some(threads.pace().await) } else { None };
+        let mut _room = None;
+        if size.wire_bytes > UNPACED_BYTES_MAX {
+            let permit = threads.pace().await;
+            let Ok(memory) = caller.memory().hold(size.memory_bytes()) else { return Ok(()) };
+            _room = Some((permit, memory));
+        }
+
+        unread.view = None;
         fill(threads, view, outcome).await
     }
 
@@ -129,7 +140,8 @@ impl KeyspaceApi {
         outcome: &'a mut dyn KeyValues,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let _memory = caller.memory().hold_large(outcome.unread_bytes() as u64, 0).await?;
+            let _memory =
+                caller.memory().hold_large(outcome.unread_size().memory_bytes(), 0).await?;
             fill(&self.shared.readers, view, outcome).await
         })
     }
