@@ -37,9 +37,6 @@ pub const PARTS_MIN: usize = 8;
 /// One of so many slots is spare.
 const SPARE_DIVISOR: u64 = 16;
 
-/// A lack of memory leaves so many slots.
-const SLOTS_MIN: u64 = 64;
-
 /// How long a client may take to begin its protocol. All known clients speak first and at once.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -171,9 +168,11 @@ impl EndpointSlots {
     /// memory that connections use or could still use.
     fn counts(&self) -> SlotCounts {
         let counts = *self.counts.lock();
-        let usable_count = self.admission.usable_memory_bytes() / CONNECTION_BYTES;
+        let shared_bytes = (self.slots.taken() * CONNECTION_BYTES)
+            .saturating_add(self.admission.usable_memory_bytes())
+            .max(self.admission.shares().traffic_min);
 
-        let fitting = usable_count.midpoint(self.slots.taken()).max(SLOTS_MIN);
+        let fitting = shared_bytes / 2 / CONNECTION_BYTES;
         SlotCounts { min: counts.min.min(fitting), ..counts }
     }
 
@@ -282,7 +281,8 @@ mod tests {
     use super::*;
 
     fn limits(kinds: &[bool], total: &RangeInclusive<usize>) -> ConnectionLimits {
-        let config = config::Config::from_flags(&[]).expect("valid").config;
+        let loaded = config::Config::from_flags(&["--max-memory-bytes=128MiB"]);
+        let config = loaded.expect("valid").config;
         let admission = Arc::new(Admission::new(crate::Shares::new(&config.limits)));
         let limits = ConnectionLimits::new(kinds.iter().copied(), &admission);
         limits.resize(total, None);

@@ -53,8 +53,6 @@ const FREE_MEMORY_PARTS: u64 = 3;
 
 /// They shrink no further than to their shares, or the usable memory, divided by this.
 const SHARE_DIVISOR_MAX: u64 = 4;
-/// So much counts as usable in any case, so that small requests and pieces are always served.
-const USABLE_BYTES_MIN: u64 = 4 << 20;
 
 /// What a container pays for besides the samples: page tables, stacks of the kernel, open files,
 /// unwritten pages and the code that runs. It takes a quarter of a small member's reserve.
@@ -137,6 +135,7 @@ impl Admission {
             commands,
             peers,
             reserve,
+            traffic_min,
             ..
         } = self.shares();
         let free_bytes = unused_bytes.saturating_sub(reserve);
@@ -158,7 +157,7 @@ impl Admission {
             // It shrinks only as reservations end. Otherwise a client that holds its seven eighths
             // would suddenly hold all of it.
             let kept = (budget.taken() / 7 * 8).min(budget.max());
-            let least = share.min(usable_bytes.max(USABLE_BYTES_MIN)) / SHARE_DIVISOR_MAX;
+            let least = share.min(usable_bytes.max(traffic_min)) / SHARE_DIVISOR_MAX;
             budget.set_max(size.max(kept).max(least));
         }
 
@@ -258,8 +257,8 @@ mod tests {
         };
         assert_eq!(sizes_mib("--name=a", 482), [150, 150, 150]);
         assert_eq!(sizes_mib("--name=a", 67), [16, 16, 11]);
-        assert_eq!(sizes_mib("--name=a", 11), [2, 2, 2]);
-        assert_eq!(sizes_mib("--name=a", 0), [1, 1, 1]);
+        assert_eq!(sizes_mib("--name=a", 27), [6, 6, 6]);
+        assert_eq!(sizes_mib("--name=a", 0), [4, 4, 4]);
         assert_eq!(sizes_mib("--max-in-flight-bytes=419430400", 482), [400, 150, 150]);
         assert_eq!(sizes_mib("--max-unread-bytes=1048576", 482), [150, 1, 1]);
     }

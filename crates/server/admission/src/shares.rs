@@ -16,6 +16,9 @@ const PARTS: u64 = 32;
 /// The memory of an idle connection: its task, the buffers of HTTP/2, and the session of TLS.
 pub(crate) const CONNECTION_BYTES: u64 = 32 << 10;
 
+/// With less, the pieces of one large response would not fit into their budget.
+const TRAFFIC_BYTES_MIN: u64 = 4 << 20;
+
 /// The allocator keeps a few MiB for each thread that has handled large messages.
 const BYTES_PER_THREAD: u64 = 32 << 20;
 
@@ -26,6 +29,8 @@ pub struct Shares {
     pub limit: Option<u64>,
     /// Memory is scarce when less of the limit is free.
     pub reserve: u64,
+    /// Clients share so much even if no memory is left, so that they can still delete data.
+    pub traffic_min: u64,
     /// Requests and responses in progress.
     pub requests: u64,
     /// They may grow to this size while memory is free.
@@ -85,6 +90,7 @@ impl Shares {
             limit,
             // The capacity for data leaves twice the reserve free.
             reserve: or(flags.reserve, bytes / PARTS * 4).min(bytes / 3),
+            traffic_min: part(1, 256).max(TRAFFIC_BYTES_MIN),
             // It may shrink to a quarter.
             requests: or(flags.requests, part(8, 528)).max(4 * largest),
             requests_max: or(flags.requests, u64::MAX),
