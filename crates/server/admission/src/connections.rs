@@ -194,9 +194,9 @@ impl ConnectionSlot {
     /// Counts the connection for its address; `None` if that has as many as it may have.
     pub fn count_for(&self, client: &Client) -> Option<Reservation> {
         let (counts, slots) = (self.endpoint.counts(), &self.endpoint.slots);
-        // An address that has half of all slots gets no spare one.
+        // The spare slots are for addresses that have fewer than that.
         let is_spare = slots.taken() + counts.spare() > slots.max();
-        let default = if is_spare { slots.max().div_ceil(2) } else { u64::MAX };
+        let default = if is_spare { counts.spare() } else { u64::MAX };
         client.connections.set_max(counts.address_max.unwrap_or(default));
         client.connections.take(1)
     }
@@ -331,6 +331,19 @@ mod tests {
         drop(proxy);
         limits.resize(&(160..=160), Some(3));
         assert_eq!(fill(&slots, 7).await.len(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn several_addresses_leave_the_spare_slots_too() {
+        let (limits, slots) = endpoint(160);
+        limits.resize(&(160..=160), Some(30));
+        let mut crowd = Vec::new();
+        for last in 1..=5 {
+            crowd.extend(fill(&slots, last).await);
+        }
+
+        limits.resize(&(160..=160), None);
+        assert_eq!((fill(&slots, 1).await.len(), fill(&slots, 9).await.len()), (0, 10));
     }
 
     #[tokio::test(start_paused = true)]

@@ -154,10 +154,11 @@ impl Admission {
             let free = unused_bytes.saturating_add(budget.taken()).saturating_sub(reserve / 2);
             let size = if max == u64::MAX { free / FREE_MEMORY_PARTS } else { free.min(share) };
 
-            // It shrinks only as reservations end. Otherwise a client that holds its seven eighths
-            // would suddenly hold all of it.
-            let kept = (budget.taken() / 7 * 8).min(budget.max());
             let least = share.min(usable_bytes.max(traffic_min)) / SHARE_DIVISOR_MAX;
+
+            // It shrinks only as reservations end. One connection gets three quarters of it, and
+            // must not lose the room for its requests to its own open streams.
+            let kept = (budget.taken() / 3 * 4 + least).min(budget.max());
             budget.set_max(size.max(kept).max(least));
         }
 
@@ -275,6 +276,17 @@ mod tests {
         drop(held);
         admission.set_memory(50 << 20, MemoryRoom::Enough);
         assert_eq!(admission.requests.max(), (47 << 20) / 4);
+    }
+
+    #[test]
+    fn a_connection_with_many_streams_is_still_served_when_the_memory_is_full() {
+        let admission = admission("--name=a", 482);
+        let connection = admission.requests.large_child(u64::MAX).large_child(u64::MAX);
+        let _streams = connection.take(40 << 20).expect("it fits");
+
+        admission.set_memory(0, MemoryRoom::Full);
+        assert!(connection.take(2 << 20).is_some());
+        assert!(connection.take(8 << 20).is_none());
     }
 
     #[test]

@@ -7,16 +7,22 @@ use admission::holds::Held;
 use admission::{Pool, Reservation};
 use bytes::Bytes;
 use member::handle::Header;
+use state::Revision;
 use state::command::Range;
 use state::engine::EngineView;
-use state::gaps::wire_bytes;
+use state::gaps::{KeyValues as _, wire_bytes};
 use state::mvcc::range::{Collected, RangeChunk, RangeCursor, in_key_order};
 use state::outcome::RangeOutcome;
 
 use super::list_pace::{ListCost, ListPace};
+use super::pieces::PIECE_BYTES;
 use super::response_values::fill;
 use crate::access::authorize::Authorized;
+use crate::limits::memory_budget::MemoryBudget;
 use crate::{Caller, EtcdError, KeyspaceApi, Result, WHOLE_LIST_BYTES};
+
+/// What reading the values of one step takes, unless one of them is large.
+const STEP_BYTES: u64 = 3 * PIECE_BYTES as u64;
 
 pub struct List {
     header: Header,
@@ -24,6 +30,10 @@ pub struct List {
     source: Option<Held<Source>>,
     threads: Pool,
     pace: Option<ListPace>,
+    /// Pays for reading the values. `None` if the list reads none from the disk.
+    values_memory: Option<MemoryBudget>,
+    /// The last key so far, which [`List::next`] keeps for the last chunk.
+    held_back: Option<Bytes>,
 }
 
 /// Where the keys come from.
@@ -53,8 +63,7 @@ impl KeyspaceApi {
 
         let kvs = std::mem::take(&mut totals.kvs).into_iter();
         let source = Source::Sorted { kvs, totals, view: unread.view, _memory: memory };
-        let source = Some(self.store.keep_response(None, source));
-        Ok(List { header: self.header(), source, threads: self.shared.readers.clone(), pace: None })
+        Ok(self.list_from(caller, None, source))
     }
 
     pub(super) fn list_in_key_order(
@@ -63,14 +72,19 @@ impl KeyspaceApi {
         request: &Authorized<Range>,
     ) -> Result<List> {
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
-        let source = self.store.keep_response(Some(cursor.held_revision()), Source::Cursor(cursor));
+        let list = self.list_from(caller, Some(cursor.held_revision()), Source::Cursor(cursor));
+        Ok(List { pace: self.list_pace(caller, request.principal()), ..list })
+    }
 
-        Ok(List {
+    fn list_from(&self, caller: &Caller, held: Option<Revision>, source: Source) -> List {
+        List {
             header: self.header(),
-            source: Some(source),
+            values_memory: source.values().map(|_| caller.memory().clone()),
+            source: Some(self.store.keep_response(held, source)),
             threads: self.shared.readers.clone(),
-            pace: self.list_pace(caller, request.principal()),
-        })
+            pace: None,
+            held_back: None,
+        }
     }
 }
 
@@ -80,21 +94,40 @@ impl List {
         self.header
     }
 
-    /// About `bytes_max` bytes more, or fewer; the last chunk has the totals.
+    /// About `bytes_max` bytes more, or fewer, even none. The last chunk has the totals, and is
+    /// empty only if the whole list is.
     ///
     /// # Errors
-    /// The storage failed, or the member has ended the list to free its data.
+    /// The storage failed, no memory has become free for the values, or the member has ended the
+    /// list to free its data.
     pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk> {
-        let Collected { outcome: mut chunk, view } = self.next_keys(bytes_max).await?;
-        if let Some(view) = view {
-            let source = self.source.take();
-            fill(&self.threads, view, &mut chunk.kvs).await?;
-            self.source = source;
+        let mut room = None;
+        if let Some(memory) = &self.values_memory {
+            room = Some(memory.hold_large(STEP_BYTES, 0).await?);
         }
+
+        let Collected { outcome: mut chunk, view } = self.next_keys(bytes_max).await?;
+        chunk.kvs.splice(..0, self.held_back.take());
+        if chunk.end.is_none() {
+            self.held_back = chunk.kvs.pop();
+        }
+
+        let (Some(view), Some(memory)) = (view, &self.values_memory) else { return Ok(chunk) };
+        let source = self.source.take();
+        let bytes = chunk.kvs.unread_size().memory_bytes();
+        if bytes > STEP_BYTES {
+            // Two lists must not wait for each other.
+            drop(room);
+            room = Some(memory.hold_large(bytes, 0).await?);
+        }
+
+        fill(&self.threads, view, &mut chunk.kvs).await?;
+        self.source = source;
+        drop(room);
         Ok(chunk)
     }
 
-    /// The same with gaps for the values that are on disk.
+    /// The next keys, with gaps for the values that are on disk.
     pub(super) async fn next_keys(&mut self, bytes_max: usize) -> Result<Collected<RangeChunk>> {
         let Some(source) = self.source.take() else { return Err(EtcdError::StorageFailed) };
         let chunk =
@@ -182,27 +215,70 @@ fn next_sorted(
 mod tests {
     use admission::holds::{Hold, Holds, Owner};
     use state::KeyspaceId;
+    use state::command::{DeleteRange, Operation};
     use state::mvcc::range::range;
     use state::testing::forgetful::{ForgetfulEngine, Values};
 
     use super::*;
     use crate::calls::keyspace::read::tests::{all, puts, state_in};
 
-    fn cursor(state: &state::State, query: &Range) -> RangeCursor {
-        RangeCursor::open(state.reader(), query.clone()).expect("the revision exists")
+    fn list(state: &state::State, query: &Range, threads: usize) -> List {
+        let cursor = RangeCursor::open(state.reader(), query.clone()).expect("the revision exists");
+        let keyspace = KeyspaceId::default();
+        let hold = Hold { owner: Owner::Client, keyspace, revision: None, view_bytes: 0 };
+
+        List {
+            header: Header::default(),
+            source: Some(Holds::default().keep(hold, Source::Cursor(cursor))),
+            threads: Pool::new("reader", threads).expect("threads"),
+            pace: None,
+            values_memory: Some(MemoryBudget::default()),
+            held_back: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn the_last_chunk_has_a_key_even_if_only_deleted_ones_follow() {
+        let deletion = DeleteRange { key: "00002".into(), range_end: "1".into(), prev_kv: false };
+        let operations = puts(2500).chain([Operation::DeleteRange(deletion)]);
+        let state = state_in(ForgetfulEngine::new(Values::OnDisk), operations);
+        let mut list = list(&state, &all(), 1);
+        assert_eq!(list.keys_count().await, Ok(2));
+
+        let mut sizes = Vec::new();
+        for _ in 0..10 {
+            let chunk = list.next(1).await.expect("the engine does not fail");
+            sizes.push(chunk.kvs.len());
+            if chunk.end.is_some() {
+                break;
+            }
+        }
+
+        assert_eq!(sizes.iter().sum::<usize>(), 2);
+        assert_ne!(sizes.last(), Some(&0), "{sizes:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_waits_for_the_memory_of_its_values() {
+        let state = state_in(ForgetfulEngine::new(Values::OnDisk), puts(10));
+        let mut list = list(&state, &all(), 1);
+        let memory = list.values_memory.clone().expect("its values are on disk");
+
+        let mut of_others = memory.admission().lists.empty();
+        of_others.force(1 << 40);
+        assert_eq!(list.next(usize::MAX).await.err(), Some(EtcdError::TooManyRequests));
+
+        drop(of_others);
+        assert_eq!(list.next(usize::MAX).await.expect("there is room").kvs.len(), 10);
     }
 
     #[tokio::test]
     async fn split_steps_return_the_same_as_one_read_with_any_number_of_threads() {
         let state = state_in(ForgetfulEngine::new(Values::OnDisk), puts(2500));
-        let (owner, keyspace) = (Owner::Client, KeyspaceId::default());
-        let hold = Hold { owner, keyspace, revision: None, view_bytes: 0 };
         let queries = [all(), Range { limit: 1300, ..all() }, Range { revision: 300, ..all() }];
         for (threads, query) in [1, 2].into_iter().flat_map(|n| queries.iter().map(move |q| (n, q)))
         {
-            let threads = Pool::new("reader", threads).expect("threads");
-            let source = Some(Holds::default().keep(hold, Source::Cursor(cursor(&state, query))));
-            let mut list = List { header: Header::default(), source, threads, pace: None };
+            let mut list = list(&state, query, threads);
             let (mut kvs, mut ends) = (Vec::new(), Vec::new());
             for _ in 0..3 {
                 let chunk = list.next(usize::MAX).await;

@@ -78,8 +78,7 @@ impl KeyspaceApi {
         let rest = self.store.keep_response(None, (message, unread.view.take()));
 
         Box::pin(async move {
-            let keys_bytes = keys_bytes.map_err(|error| unread.failure(error))?;
-            let window = caller.memory().hold_large(bytes, keys_bytes).await.map(Window::new);
+            let window = caller.memory().hold_large(bytes, keys_bytes?).await.map(Window::new);
             let window = window.map_err(|error| unread.failure(error))?;
 
             let reads =

@@ -52,11 +52,14 @@ impl Unread {
         self.view.is_some()
     }
 
-    /// Charges so many keys unless the read has done that, and returns all that it has charged.
+    /// The memory of a response with so many keys. A read is charged for them now, if it has not
+    /// been, because it may have to wait. A write has taken effect, and is not refused for them.
     pub(super) fn charge_keys(&mut self, budget: &MemoryBudget, count: usize) -> Result<u64> {
         let memory = self.memory.get_or_insert_with(|| budget.for_keys());
-        memory.grow((count as u64 * KV_BYTES).saturating_sub(memory.bytes()))?;
-        Ok(memory.bytes())
+        let bytes = memory.bytes().max(count as u64 * KV_BYTES);
+
+        let is_accepted = memory.resize(bytes) || self.has_written;
+        if is_accepted { Ok(bytes) } else { Err(memory.refusal()) }
     }
 
     /// After a write, each failure becomes a timeout. From another error, the client could conclude
