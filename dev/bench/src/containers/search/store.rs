@@ -12,7 +12,7 @@ use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
     LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RequestOp, TxnRequest, TxnResponse,
+    RangeStreamResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use metastore_proto::metastore::v1::{KeyspaceCreateRequest, KeyspaceResponse};
 use tokio::time::{Instant, sleep};
@@ -46,21 +46,32 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Even a full member must serve a list of so many keys.
 const PAGE_KEYS: i64 = 2000;
 const SLOW_READERS: Readers =
-    Readers { count: 6, in_transactions: 0, list_bytes: 1 << 20, window_bytes: 4 << 10 };
+    Readers { count: 6, calls: &[Call::Range], list_bytes: 1 << 20, window_bytes: 4 << 10 };
 /// Their lists are small enough to be sent whole.
-const MANY_READERS: Readers =
-    Readers { count: 64, in_transactions: 32, list_bytes: 256 << 10, window_bytes: 64 << 10 };
+const MANY_READERS: Readers = Readers {
+    count: 64,
+    calls: &[Call::Range, Call::Txn, Call::RangeStream],
+    list_bytes: 256 << 10,
+    window_bytes: 64 << 10,
+};
 
 /// Clients that list at the same time, each on its own connection.
 #[derive(Clone, Copy)]
 struct Readers {
     count: usize,
-    /// So many of them send their range in a transaction.
-    in_transactions: usize,
+    /// They use these in turn.
+    calls: &'static [Call],
     /// The size of the keys and values of a list.
     list_bytes: usize,
     /// A reader makes the server wait for a round trip after so many bytes.
     window_bytes: u32,
+}
+
+#[derive(Clone, Copy)]
+enum Call {
+    Range,
+    Txn,
+    RangeStream,
 }
 
 pub(super) struct Store<'a> {
@@ -195,13 +206,13 @@ impl<'a> Store<'a> {
     }
 
     async fn read_at_once(&self, readers: Readers) -> Result<()> {
-        let read = |index| self.list(readers, index < readers.in_transactions);
-        try_join_all((0..readers.count).map(read)).await.map(drop)
+        let calls = readers.calls.iter().cycle().take(readers.count);
+        try_join_all(calls.map(|call| self.list(readers, *call))).await.map(drop)
     }
 
     /// Reads the first keys. If they need more memory than is free, it asks for fewer, as the manual
     /// says. If the member has no room for its connection, it connects again.
-    async fn list(&self, readers: Readers, in_transaction: bool) -> Result<()> {
+    async fn list(&self, readers: Readers, call: Call) -> Result<()> {
         let address = self.target.addresses[self.through % self.target.addresses.len()];
         let mut limit =
             (readers.list_bytes / (self.shape.key_bytes + self.shape.value_bytes)) as i64;
@@ -217,9 +228,10 @@ impl<'a> Store<'a> {
             };
 
             let range = RangeRequest { limit, ..prefix_range(PREFIX) };
-            let result = match in_transaction {
-                true => list_in_transaction(&connection, range).await,
-                false => connection.call(method::RANGE, &range).await,
+            let result = match call {
+                Call::Range => connection.call(method::RANGE, &range).await,
+                Call::Txn => list_in_transaction(&connection, range).await,
+                Call::RangeStream => list_as_stream(&connection, range).await,
             };
 
             if let Err(error) = &result {
@@ -322,6 +334,18 @@ async fn list_in_transaction(
         Some(Response::ResponseRange(list)) => Ok(list),
         _ => Err(Error::msg("a transaction lacks its list")),
     }
+}
+
+async fn list_as_stream(connection: &Connection, range: RangeRequest) -> Result<RangeResponse> {
+    let mut responses = connection.begin(method::RANGE_STREAM, &range, true).await?;
+    let mut list = RangeResponse::default();
+
+    while let Some(RangeStreamResponse { range_response }) = responses.message().await? {
+        let part = range_response.context("a message of the stream is empty")?;
+        list.kvs.extend(part.kvs);
+        list.count = part.count;
+    }
+    Ok(list)
 }
 
 async fn receive(watcher: &mut Watcher<'_>, count: i64) -> Result<()> {
