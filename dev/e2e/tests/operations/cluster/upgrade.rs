@@ -1,4 +1,4 @@
-//! Members of this build and of the last releases of the format levels 1, 4 and 5, side by side.
+//! Members of this build and of earlier releases with the format levels 1, 4 and 5, side by side.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,7 +22,8 @@ use crate::cluster::startups::{WAITS_FOR_QUORUM, salvage};
 /// The commits of these releases.
 const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
 const LEVEL_4: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
-const LEVEL_5: &str = "d3c248cd9a84f3f97c61590038dcca3fa4870cbb";
+const RELEASE_0_2: &str = "d3c248cd9a84f3f97c61590038dcca3fa4870cbb";
+const LAST_RELEASE: &str = "bc060651ea2e3f7e14da2f2ba209ca4d269b4356";
 
 /// The program of level 1; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
@@ -115,23 +116,29 @@ fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
 
 #[test]
 fn the_last_release_is_upgraded_and_rolled_back_with_the_memory_engine() {
-    upgrade_and_roll_back("memory", "--max-memory-bytes=0", "memory");
+    upgrade_and_roll_back(LAST_RELEASE, "memory", "--max-memory-bytes=0", "memory");
 }
 
 #[cfg(feature = "rocksdb")]
 #[test]
 fn the_last_release_is_upgraded_and_rolled_back_with_rocksdb() {
-    upgrade_and_roll_back("rocksdb", "--max-memory-bytes=0", "rocksdb");
+    upgrade_and_roll_back(LAST_RELEASE, "rocksdb", "--max-memory-bytes=0", "rocksdb");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn release_0_2_is_upgraded_and_rolled_back_with_rocksdb() {
+    upgrade_and_roll_back(RELEASE_0_2, "rocksdb", "--max-memory-bytes=0", "rocksdb");
 }
 
 /// A new member of this build would take RocksDB.
 #[test]
-fn a_member_of_the_last_release_keeps_its_engine_in_little_memory() {
-    upgrade_and_roll_back("auto", "--max-memory-bytes=402653184", "memory");
+fn a_member_of_release_0_2_keeps_its_engine_in_little_memory() {
+    upgrade_and_roll_back(RELEASE_0_2, "auto", "--max-memory-bytes=402653184", "memory");
 }
 
-fn upgrade_and_roll_back(engine_flag: &str, memory_flag: &'static str, engine: &str) {
-    let Some(older) = built("scripts/release/build-earlier", &[LEVEL_5]) else { return };
+fn upgrade_and_roll_back(commit: &str, engine_flag: &str, memory_flag: &'static str, engine: &str) {
+    let Some(older) = built("scripts/release/build-earlier", &[commit]) else { return };
     let mut settings = Settings::with_stable_leader();
     settings.program = Some(older.clone());
     settings.engine = Some(engine_flag.to_owned());
