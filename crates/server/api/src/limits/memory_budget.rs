@@ -169,9 +169,9 @@ impl MemoryBudget {
         self.wait_for(&self.0.unread.lists, bytes, keys_bytes).await
     }
 
-    /// Holds the copy of a large response for an adapter that needs it whole. In the budget of that
-    /// response, the two could wait for each other.
-    pub async fn hold_joined(&self, bytes: u64) -> Result<Reservation> {
+    /// Holds a copy of a large response, or of a part of it, that becomes a message. In the budget of
+    /// that response, the two could wait for each other.
+    pub async fn hold_copy(&self, bytes: u64) -> Result<Reservation> {
         self.wait_for(&self.0.unread.streams, bytes, 0).await
     }
 

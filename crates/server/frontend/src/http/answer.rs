@@ -123,7 +123,7 @@ impl AnswerMessages {
             }
             if let Some(end) = message_end(&self.received) {
                 // Reserved before the first value is read.
-                let copies = Box::pin(self.memory.hold_joined(JOINED_FACTOR * end as u64)).await;
+                let copies = Box::pin(self.memory.hold_copy(JOINED_FACTOR * end as u64)).await;
                 self.copies.push(
                     copies
                         .map_err(|error| if self.is_read { error } else { EtcdError::Timeout })?,

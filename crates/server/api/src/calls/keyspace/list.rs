@@ -103,7 +103,7 @@ impl List {
     pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk> {
         let mut room = None;
         if let Some(memory) = &self.values_memory {
-            room = Some(memory.hold_large(STEP_BYTES, 0).await?);
+            room = Some(memory.hold_copy(STEP_BYTES).await?);
         }
 
         let Collected { outcome: mut chunk, view } = self.next_keys(bytes_max).await?;
@@ -118,7 +118,7 @@ impl List {
         if bytes > STEP_BYTES {
             // Two lists must not wait for each other.
             drop(room);
-            room = Some(memory.hold_large(bytes, 0).await?);
+            room = Some(memory.hold_copy(bytes).await?);
         }
 
         fill(&self.threads, view, &mut chunk.kvs).await?;
@@ -264,11 +264,13 @@ mod tests {
         let mut list = list(&state, &all(), 1);
         let memory = list.values_memory.clone().expect("its values are on disk");
 
-        let mut of_others = memory.admission().lists.empty();
+        let mut of_others = memory.admission().streams.empty();
         of_others.force(1 << 40);
         assert_eq!(list.next(usize::MAX).await.err(), Some(EtcdError::TooManyRequests));
 
         drop(of_others);
+        let mut of_sorted_lists = memory.admission().lists.empty();
+        of_sorted_lists.force(1 << 40);
         assert_eq!(list.next(usize::MAX).await.expect("there is room").kvs.len(), 10);
     }
 
