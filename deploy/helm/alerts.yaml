@@ -71,7 +71,7 @@ groups:
         expr: >
           histogram_quantile(0.99, sum by (job, instance, grpc_method, le) (
             rate(grpc_server_handling_seconds_bucket{job="metastore", grpc_type="unary",
-              grpc_method!~"Lock|Campaign|ClientList|RegionStatus|Recover|UpgradeStatus|UpgradeFinalize"}[5m]))) > 0.5
+              grpc_method!~"Lock|Campaign|ClientList|RegionStatus|MemberSetups|Recover|UpgradeStatus|UpgradeFinalize"}[5m]))) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -150,6 +150,8 @@ row::methods! {
     "metastore.v1.Regions" {
         RegionStatus(own::RegionStatusRequest) -> own::RegionStatusResponse:
             Unary, Local, [Waits, WithoutQuorum];
+        MemberSetups(own::MemberSetupsRequest) -> own::MemberSetupsResponse:
+            Unary, Local, [Waits, WithoutQuorum];
         RegionPrefer(own::RegionPreferRequest) -> own::RegionPreferResponse: Unary, Repeatable, [];
         StandbyAdd: Unary, Once, [];
         PlaceAdd: Unary, Once, [];

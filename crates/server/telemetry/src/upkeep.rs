@@ -6,14 +6,14 @@
 use std::time::UNIX_EPOCH;
 
 use config::{Config, METASTORE_VERSION};
-use metastore_proto::metastore::v1::MemberUpkeep;
+use metastore_proto::metastore::v1::{MemberSetup, MemberUpkeep};
 use prometheus::core::Collector as _;
 use state::MemberId;
 use state::view::Tables;
 
 use crate::metrics::METRICS;
 
-pub fn own(config: &Config, tables: &Tables, member: MemberId) -> MemberUpkeep {
+pub fn own(config: &Config) -> MemberUpkeep {
     let expiry = |flag: &str| {
         u64::try_from(METRICS.certificate_expiry.with_label_values(&[flag]).get()).unwrap_or(0)
     };
@@ -31,6 +31,12 @@ pub fn own(config: &Config, tables: &Tables, member: MemberId) -> MemberUpkeep {
         backup_age_seconds: backups.iter().map(|it| now_seconds.saturating_sub(it.seconds)).max(),
         is_backup_failing: METRICS.backups_failing.get() > 0,
         is_backup_overdue: METRICS.backups_overdue.get() > 0,
+    }
+}
+
+pub fn own_setup(config: &Config, tables: &Tables, member: MemberId) -> MemberSetup {
+    MemberSetup {
+        id: member.0,
         failed_tls_flags: failed_tls_flags(),
         would_bootstrap_alone: would_bootstrap_alone(config, tables, member),
     }

@@ -1112,11 +1112,26 @@ pub struct MemberUpkeep {
     /// The backup of a keyspace is overdue.
     #[prost(bool, tag = "8")]
     pub is_backup_overdue: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberSetupsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberSetupsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<crate::etcdserverpb::ResponseHeader>,
+    /// Without those that do not respond, or run an older release.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<MemberSetup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberSetup {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
     /// The flags whose changed TLS files it could not load. It still uses the former ones.
-    #[prost(string, repeated, tag = "9")]
+    #[prost(string, repeated, tag = "2")]
     pub failed_tls_flags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its `--initial-cluster` names only itself, although the cluster has other voters.
-    #[prost(bool, tag = "10")]
+    #[prost(bool, tag = "3")]
     pub would_bootstrap_alone: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1360,6 +1375,31 @@ pub mod regions_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("metastore.v1.Regions", "RegionStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Asks all members what would go wrong at a later start. It needs no quorum.
+        pub async fn member_setups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MemberSetupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MemberSetupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/metastore.v1.Regions/MemberSetups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("metastore.v1.Regions", "MemberSetups"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets the region to which the leadership returns.

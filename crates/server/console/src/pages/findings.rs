@@ -96,6 +96,7 @@ async fn report(
         metrics: with_gauges(visit, metrics.clone()),
         baseline: Metrics::parse(&telemetry::metrics::baseline::text()),
         cluster: members.0.clone(),
+        setups: members.1.clone(),
         repairs: repairs.collect(),
         ..report
     }

@@ -5,24 +5,24 @@ use maud::{Markup, html};
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{
-    CatchUp, MemberProgress, RegionMember, RegionStatusRequest, RegionStatusResponse,
+    CatchUp, MemberProgress, MemberSetup, RegionMember, RegionStatusRequest, RegionStatusResponse,
 };
 
 use super::layout::count;
 use super::table;
 use crate::{Problem, Result, Visit};
 
-pub(crate) struct Members(pub(crate) RegionStatusResponse);
+pub(crate) struct Members(pub(crate) RegionStatusResponse, pub(crate) Vec<MemberSetup>);
 
 impl Members {
     pub(crate) async fn ask(visit: &Visit) -> Result<Members> {
-        let mut status = visit
+        let mut found = visit
             .cluster
             .region_status(&visit.api, &visit.caller, RegionStatusRequest::default())
             .await?
             .outcome;
-        status.members.sort_by(|a, b| (&a.region, &a.name).cmp(&(&b.region, &b.name)));
-        Ok(Members(status))
+        found.status.members.sort_by(|a, b| (&a.region, &a.name).cmp(&(&b.region, &b.name)));
+        Ok(Members(found.status, found.setups))
     }
 
     /// The member in the parameter `id`.

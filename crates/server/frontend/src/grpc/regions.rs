@@ -12,8 +12,19 @@ impl Call<'_> {
             "RegionStatus" => self.cluster_unary(async |cluster, api, caller, request| {
                 let Reply { header: of, outcome } =
                     cluster.region_status(&api, &caller, request).await?;
-                message(own_pb::RegionStatusResponse { header: header(of), ..outcome })
+                message(own_pb::RegionStatusResponse { header: header(of), ..outcome.status })
             }),
+            "MemberSetups" => {
+                self.cluster_unary(async |cluster, api, caller, _: own_pb::MemberSetupsRequest| {
+                    let request = own_pb::RegionStatusRequest::default();
+                    let Reply { header: of, outcome } =
+                        cluster.region_status(&api, &caller, request).await?;
+                    message(own_pb::MemberSetupsResponse {
+                        header: header(of),
+                        members: outcome.setups,
+                    })
+                })
+            }
             "RegionPrefer" => {
                 forward!(self, cluster.region_prefer(request) => response::only_header)
             }

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
 use hyper::body::Incoming;
-use metastore_proto::metastore::v1::{CatchUp, MemberUpkeep};
+use metastore_proto::metastore::v1::{CatchUp, MemberSetup, MemberUpkeep};
 use prost::Message;
 use replication::messages::ConsensusInput;
 use replication::recovery::{Position, Step};
@@ -82,6 +82,9 @@ pub struct Progress {
     /// Older releases neither send nor read it.
     #[prost(message, optional, tag = "22")]
     pub upkeep: Option<MemberUpkeep>,
+    /// Older releases neither send nor read it.
+    #[prost(message, optional, tag = "23")]
+    pub setup: Option<MemberSetup>,
 }
 
 pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {
@@ -226,7 +229,8 @@ async fn own_progress(handle: &MemberHandle) -> Result<Progress> {
         election_ms: narrow(handle.config().raft.election.as_millis()),
         is_auth_enabled: published.tables.auth.is_enabled,
         catch_up: handle.peers.catch_up().read(),
-        upkeep: Some(telemetry::upkeep::own(
+        upkeep: Some(telemetry::upkeep::own(&handle.config())),
+        setup: Some(telemetry::upkeep::own_setup(
             &handle.config(),
             &published.tables,
             handle.member_id(),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::metastore::v1::RegionStatusResponse;
+use metastore_proto::metastore::v1::{MemberSetup, RegionStatusResponse};
 
 use crate::metrics::{Metrics, label};
 
@@ -35,6 +35,8 @@ pub struct Report {
     pub baseline: Metrics,
     /// The members, without their progress if it is etcd that lists them.
     pub cluster: RegionStatusResponse,
+    /// What it has heard of the setup of each member.
+    pub setups: Vec<MemberSetup>,
     pub repairs: Vec<Repair>,
     /// What its takeover of etcd's data waits for.
     pub takeover: Option<String>,

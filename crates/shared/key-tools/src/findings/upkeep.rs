@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metastore_proto::metastore::v1::MemberUpkeep;
+use metastore_proto::metastore::v1::{MemberSetup, MemberUpkeep};
 
 use super::members::{Member, Members};
 use super::{Found, Kind, Report, Survey};
@@ -32,7 +32,14 @@ pub(super) fn find(survey: &Survey, members: &Members<'_>, found: &mut Found) {
 
         match (member.report.filter(knows_backups), upkeep) {
             (Some(report), _) => find_in_metrics(name, &report.metrics, survey.now_seconds, found),
-            (None, Some(upkeep)) => find_in_upkeep(name, upkeep, survey.now_seconds, found),
+            (None, Some(upkeep)) => {
+                find_in_upkeep(name, upkeep, survey.now_seconds, found);
+
+                let mut setups = survey.endpoints.iter().flat_map(|it| &it.setups);
+                if let Some(setup) = setups.find(|it| it.id == member.id) {
+                    find_in_setup(name, setup, found);
+                }
+            }
             (None, None) if leader.is_some_and(|it| it.leader == member.id) => found.add(
                 Kind::Note,
                 format_args!("The leader {name} cannot be reached from here"),
@@ -168,9 +175,11 @@ fn find_in_upkeep(name: &str, upkeep: &MemberUpkeep, now_seconds: f64, found: &m
     if let Some(left) = left_seconds.filter(|it| *it <= upkeep.certificate_warning_seconds as f64) {
         add_certificate(name, &upkeep.certificate_flag, left, found);
     }
+}
 
-    upkeep.failed_tls_flags.iter().for_each(|flag| add_failed_reload(name, flag, found));
-    if upkeep.would_bootstrap_alone {
+fn find_in_setup(name: &str, setup: &MemberSetup, found: &mut Found) {
+    setup.failed_tls_flags.iter().for_each(|flag| add_failed_reload(name, flag, found));
+    if setup.would_bootstrap_alone {
         add_lone_bootstrap(name, found);
     }
 }

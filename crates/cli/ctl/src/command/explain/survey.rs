@@ -17,7 +17,7 @@ use key_tools::findings::{FailedCall, Report, Survey};
 use key_tools::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::region_member::Role;
-use metastore_proto::metastore::v1::{RegionMember, RegionStatusResponse};
+use metastore_proto::metastore::v1::{MemberSetupsRequest, RegionMember, RegionStatusResponse};
 
 use crate::http::{fetch_unchecked, fetch_with_login};
 
@@ -127,7 +127,11 @@ async fn ask_with_login(
         report.metrics = Metrics::parse(&page);
     }
 
-    match cluster.region_status(None).await {
+    let (status, setups) =
+        tokio::join!(cluster.region_status(None), cluster.call(MemberSetupsRequest {}));
+    report.setups = setups.unwrap_or_default().members;
+
+    match status {
         Ok(status) => report.cluster = status,
         // Only the metrics would tell which of the members run.
         Err(_) if report.metrics == Metrics::default() => {}

@@ -4,7 +4,7 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, shown};
-use metastore_proto::metastore::v1::RegionMember;
+use metastore_proto::metastore::v1::MemberSetupsRequest;
 use serde_json::json;
 
 use super::session::Session;
@@ -40,7 +40,9 @@ impl OkToStop {
         let remainder = plans::stops::without(&cluster, &stopped);
         let verdict = format!("{}: {remainder}", self.members.join(" and "));
         let verdict = shown(verdict.as_bytes());
-        let failed_reloads = failed_reloads(&session, &stopped).await?;
+
+        let members = cluster.members.iter().filter(|it| stopped.contains(&it.id));
+        let failed_reloads = failed_reloads(&session, members.map(|it| (it.id, &*it.name))).await?;
         let is_safe = remainder.has_quorum() && failed_reloads.is_empty();
 
         if output.format == Format::Json {
@@ -67,14 +69,17 @@ impl OkToStop {
 }
 
 /// Describes each of these members that cannot load its changed TLS files.
-async fn failed_reloads(session: &Session, ids: &[u64]) -> Result<Vec<String>, Failure> {
-    let status = survey::or_default(session.member().region_status(None).await)?;
-    let describe = |member: &RegionMember| {
-        let flags = &member.progress.as_ref()?.upkeep.as_ref()?.failed_tls_flags;
+async fn failed_reloads(
+    session: &Session,
+    members: impl Iterator<Item = (u64, &str)>,
+) -> Result<Vec<String>, Failure> {
+    let setups = survey::or_default(session.member().call(MemberSetupsRequest {}).await)?.members;
+    let describe = |(id, name)| {
+        let flags = &setups.iter().find(|it| it.id == id)?.failed_tls_flags;
         let list = flags.join(", --");
         (!flags.is_empty())
-            .then(|| format!("{}, which cannot load its changed TLS files (--{list})", member.name))
+            .then(|| format!("{name}, which cannot load its changed TLS files (--{list})"))
     };
 
-    Ok(status.members.iter().filter(|it| ids.contains(&it.id)).filter_map(describe).collect())
+    Ok(members.filter_map(describe).collect())
 }

@@ -21,6 +21,12 @@ use state::{FormatLevel, MemberId};
 use crate::access::permissions::{Maintenance, Survey};
 use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result};
 
+/// What the members have said.
+pub struct MembersStatus {
+    pub status: own_pb::RegionStatusResponse,
+    pub setups: Vec<own_pb::MemberSetup>,
+}
+
 impl ClusterApi {
     /// Asks all members. It needs no quorum, so the list of members may be old.
     pub fn region_status<'a>(
@@ -28,7 +34,7 @@ impl ClusterApi {
         keyspace: &'a KeyspaceApi,
         caller: &'a Caller,
         request: own_pb::RegionStatusRequest,
-    ) -> BoxFuture<'a, Result<Reply<own_pb::RegionStatusResponse>>> {
+    ) -> BoxFuture<'a, Result<Reply<MembersStatus>>> {
         Box::pin(async move {
             let known_users = self.known_users().ok_or(EtcdError::NoLeader)?;
             let caller = keyspace.with_credentials(caller, request.credentials).await?;
@@ -39,7 +45,7 @@ impl ClusterApi {
             }
             let tables = &self.store.published().tables;
             let members: Vec<Member> = tables.members.iter().cloned().collect();
-            Ok(self.default.reply(own_pb::RegionStatusResponse {
+            let status = own_pb::RegionStatusResponse {
                 header: None,
                 members: region_members(tables, &responses),
                 leader: self.store.status().leader,
@@ -49,7 +55,10 @@ impl ClusterApi {
                     responses.get(&member.member_id()).is_some_and(|it| !it.position.is_fenced)
                 }),
                 warnings: warnings(tables, &responses, &self.config().region),
-            }))
+            };
+
+            let setups = responses.values().filter_map(|it| it.setup.clone()).collect();
+            Ok(self.default.reply(MembersStatus { status, setups }))
         })
     }
 

@@ -340,7 +340,7 @@ fn regions(method: &str) -> Option<Vec<Case>> {
     let standby =
         pb::MemberAddRequest { peer_ur_ls: vec!["http://127.0.0.1:1".into()], is_learner: false };
     Some(match method {
-        "RegionStatus" => vec![harmless((), [Need::User])],
+        "RegionStatus" | "MemberSetups" => vec![harmless((), [Need::User])],
         // No region is preferred, the member 0 does not exist, and the cluster has a leader.
         "RegionPrefer" | "MemberDemote" | "Recover" => vec![harmless((), [Need::Root])],
         "StandbyAdd" | "PlaceAdd" => vec![forbidden(standby, [Need::Root])],
