@@ -54,6 +54,10 @@ const FREE_MEMORY_PARTS: u64 = 3;
 /// They shrink no further than to their shares, or the usable memory, divided by this.
 const SHARE_DIVISOR_MAX: u64 = 4;
 
+/// A backlog gets at most one of so many parts of the usable memory. The cache of the log takes as
+/// much again, and so do its writes.
+const BACKLOG_PARTS: u64 = 8;
+
 /// What a container pays for besides the samples: page tables, stacks of the kernel, open files,
 /// unwritten pages and the code that runs. It takes a quarter of a small member's reserve.
 const KERNEL_BYTES: u64 = 3 << 20;
@@ -79,6 +83,7 @@ pub struct Admission {
     usable_bytes: AtomicU64,
     /// The most that one response may take of the free memory, or of the reserve.
     response_bytes: AtomicU64,
+    backlog_bytes: AtomicU64,
     room: AtomicU8,
     are_others_filled: AtomicBool,
 }
@@ -102,6 +107,7 @@ impl Admission {
             free_bytes: AtomicU64::new(u64::MAX - shares.reserve),
             usable_bytes: AtomicU64::new(u64::MAX),
             response_bytes: AtomicU64::new(u64::MAX / 2),
+            backlog_bytes: AtomicU64::new(shares.backlog),
             room: AtomicU8::new(MemoryRoom::Enough as u8),
             are_others_filled: AtomicBool::new(false),
             shares: watch::Sender::new(shares),
@@ -136,6 +142,7 @@ impl Admission {
             peers,
             reserve,
             traffic_min,
+            backlog,
             ..
         } = self.shares();
         let free_bytes = unused_bytes.saturating_sub(reserve);
@@ -146,6 +153,10 @@ impl Admission {
         self.response_bytes.store(response_bytes, Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
 
+        let traffic_bytes = usable_bytes.max(traffic_min);
+        self.backlog_bytes.store(backlog.min(traffic_bytes / BACKLOG_PARTS), Ordering::Relaxed);
+
+        let least_of = |share: u64| share.min(traffic_bytes) / SHARE_DIVISOR_MAX;
         for (budget, share, max) in [
             (&self.requests, requests, requests_max),
             (&self.streams, streams, unread_max),
@@ -154,7 +165,7 @@ impl Admission {
             let free = unused_bytes.saturating_add(budget.taken()).saturating_sub(reserve / 2);
             let size = if max == u64::MAX { free / FREE_MEMORY_PARTS } else { free.min(share) };
 
-            let least = share.min(usable_bytes.max(traffic_min)) / SHARE_DIVISOR_MAX;
+            let least = least_of(share);
 
             // It shrinks only as reservations end. One connection gets three quarters of it, and
             // must not lose the room for its requests to its own open streams.
@@ -165,7 +176,7 @@ impl Admission {
         // These queues would not fit into the reserve.
         let free = unused_bytes.saturating_sub(reserve / 2) / FREE_MEMORY_PARTS;
         for (budget, share) in [(&self.commands.all, commands), (&self.peers, peers)] {
-            budget.set_max(free.clamp(share / SHARE_DIVISOR_MAX, share));
+            budget.set_max(free.clamp(least_of(share), share));
         }
     }
 
@@ -207,6 +218,12 @@ impl Admission {
     /// The same with the part of the reserve that the kernel does not need.
     pub(crate) fn usable_memory_bytes(&self) -> u64 {
         self.usable_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The room for entries that wait for the disk or the applier. A member may begin to catch up
+    /// when deletions have taken a part of its reserve, so this shrinks too.
+    pub fn backlog_bytes(&self) -> u64 {
+        self.backlog_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory that requests and messages have reserved.
@@ -287,6 +304,16 @@ mod tests {
         admission.set_memory(0, MemoryRoom::Full);
         assert!(connection.take(2 << 20).is_some());
         assert!(connection.take(8 << 20).is_none());
+    }
+
+    #[test]
+    fn what_a_catch_up_takes_shrinks_within_the_reserve() {
+        let sizes_mib = |unused_mib| {
+            let admission = admission("--name=a", unused_mib);
+            [admission.backlog_bytes(), admission.peers.max()].map(|bytes| bytes >> 20)
+        };
+
+        assert_eq!([482, 67, 35, 0].map(sizes_mib), [[8, 48], [8, 12], [4, 8], [2, 4]]);
     }
 
     #[test]

@@ -279,10 +279,11 @@ impl Core {
         if ticks.is_late && status.is_leader {
             METRICS.raft.late_heartbeats.inc();
         }
+        self.consensus.fit_queues(self.admission.backlog_bytes());
+
         // A little early, so that an idle member checks when a heartbeat wakes it anyway.
         if now >= self.checked + DEADLINE_CHECK_INTERVAL * 3 / 4 {
             (self.checked, self.is_check_due) = (now, true);
-            self.consensus.fit_queues(self.admission.shares().backlog);
             release_freed_memory();
             METRICS.data.set_memory("log", self.consensus.log_memory_bytes());
             METRICS.peers.invalid_messages.inc_by(self.consensus.take_invalid_messages());
