@@ -7,12 +7,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Error, Result, ensure};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::{
-    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
-    LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RangeStreamResponse, RequestOp, TxnRequest, TxnResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, DeleteRangeRequest, DeleteRangeResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, RequestOp, StatusRequest,
+    StatusResponse, TxnRequest, TxnResponse,
 };
 use metastore_proto::metastore::v1::{KeyspaceCreateRequest, KeyspaceResponse};
 use tokio::time::{Instant, sleep};
@@ -82,6 +84,7 @@ pub(super) struct Store<'a> {
     /// No key outside of them exists.
     numbers: Range<u64>,
     lease: i64,
+    has_used_up_quota: bool,
 }
 
 impl<'a> Store<'a> {
@@ -95,7 +98,7 @@ impl<'a> Store<'a> {
             };
             persist(target, create).await.context("create the keyspace")?;
         }
-        Ok(Store { target, shape, through: 0, numbers: 0..0, lease: 1 })
+        Ok(Store { target, shape, through: 0, numbers: 0..0, lease: 1, has_used_up_quota: false })
     }
 
     pub(super) async fn count(&self) -> Result<i64> {
@@ -134,7 +137,7 @@ impl<'a> Store<'a> {
             match join_all(calls).await.into_iter().find_map(Result::err) {
                 None => refused_rounds = 0,
                 Some(error) if is_no_space(&error) || says(&error, "lease not found") => {
-                    return Ok(());
+                    return self.note_quota().await;
                 }
                 Some(error) if !is_transient(&error) => return Err(error),
                 Some(_) if refused_rounds + 1 == REFUSED_ROUNDS_MAX => return Ok(()),
@@ -273,14 +276,36 @@ impl<'a> Store<'a> {
         for _ in 0..COMPACTIONS_MAX {
             self.compact().await?;
             if self.numbers.is_empty() {
-                return Ok(());
+                return self.disarm_quota().await;
             }
             self.delete(all).await?;
         }
         Err(Error::msg("the keys cannot be deleted"))
     }
 
-    /// The alarm clears itself.
+    /// Disarms the alarm of the quota, which long keys may reach before the memory is full.
+    async fn disarm_quota(&mut self) -> Result<()> {
+        if !std::mem::take(&mut self.has_used_up_quota) {
+            return Ok(());
+        }
+
+        let client = self.target.connect(self.through).await?;
+        for AlarmMember { member_id, alarm } in client.alarms().await? {
+            let request = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
+            client.call::<AlarmResponse>(method::ALARM, &request).await?;
+        }
+        Ok(())
+    }
+
+    async fn note_quota(&mut self) -> Result<()> {
+        let client = self.target.connect(self.through).await?;
+        let status: StatusResponse = client.call(method::STATUS, &StatusRequest {}).await?;
+
+        self.has_used_up_quota |= status.db_size_in_use >= status.db_size_quota / 100 * 99;
+        Ok(())
+    }
+
+    /// The alarm of the memory clears itself.
     async fn put_once(&self) -> Result<()> {
         let connection = self.client().await?.connection;
         let request = PutRequest { key: "probe".into(), ..Default::default() };
