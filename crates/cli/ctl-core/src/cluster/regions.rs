@@ -23,6 +23,14 @@ impl Cluster {
         self.with_either_password(credentials, call).await.map_err(explain)
     }
 
+    pub async fn member_setups(
+        &self,
+        credentials: Option<own_pb::Credentials>,
+    ) -> Result<Vec<own_pb::MemberSetup>, Failure> {
+        let call = |credentials| self.call(own_pb::MemberSetupsRequest { credentials });
+        Ok(self.with_either_password(credentials, call).await?.members)
+    }
+
     pub async fn prefer_region(
         &self,
         region: &str,

@@ -1113,8 +1113,11 @@ pub struct MemberUpkeep {
     #[prost(bool, tag = "8")]
     pub is_backup_overdue: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MemberSetupsRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberSetupsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub credentials: ::core::option::Option<Credentials>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberSetupsResponse {
     #[prost(message, optional, tag = "1")]

@@ -14,17 +14,17 @@ impl Call<'_> {
                     cluster.region_status(&api, &caller, request).await?;
                 message(own_pb::RegionStatusResponse { header: header(of), ..outcome.status })
             }),
-            "MemberSetups" => {
-                self.cluster_unary(async |cluster, api, caller, _: own_pb::MemberSetupsRequest| {
-                    let request = own_pb::RegionStatusRequest::default();
+            "MemberSetups" => self.cluster_unary(
+                async |cluster, api, caller, request: own_pb::MemberSetupsRequest| {
+                    let request = own_pb::RegionStatusRequest { credentials: request.credentials };
                     let Reply { header: of, outcome } =
                         cluster.region_status(&api, &caller, request).await?;
                     message(own_pb::MemberSetupsResponse {
                         header: header(of),
                         members: outcome.setups,
                     })
-                })
-            }
+                },
+            ),
             "RegionPrefer" => {
                 forward!(self, cluster.region_prefer(request) => response::only_header)
             }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! without a login and a quorum    /metrics and their baseline, /readyz, /debug/repairs
-//! with a password, no quorum      RegionStatus: the names and the progress of all members
+//! with a password, no quorum      RegionStatus, MemberSetups: the names and the state of all
 //! with a login                    Status, a read, the metrics of tenants
 //! ```
 //!
@@ -17,7 +17,7 @@ use key_tools::findings::{FailedCall, Report, Survey};
 use key_tools::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::region_member::Role;
-use metastore_proto::metastore::v1::{MemberSetupsRequest, RegionMember, RegionStatusResponse};
+use metastore_proto::metastore::v1::{MemberSetup, RegionMember, RegionStatusResponse};
 
 use crate::http::{fetch_unchecked, fetch_with_login};
 
@@ -57,8 +57,12 @@ async fn ask_endpoint(context: &Context, endpoint: &str) -> Report {
         Err(failure) => {
             report.failure = Some(failed_call(&failure));
             if report.has_answered() && !report.is_waiting() && failure.is_temporary() {
-                report.cluster =
-                    members_without_quorum(context, endpoint).await.unwrap_or_default();
+                let (members, setups) = tokio::join!(
+                    members_without_quorum(context, endpoint),
+                    setups_without_quorum(context, endpoint)
+                );
+                report.cluster = members.unwrap_or_default();
+                report.setups = setups.unwrap_or_default();
             }
         }
     }
@@ -127,9 +131,8 @@ async fn ask_with_login(
         report.metrics = Metrics::parse(&page);
     }
 
-    let (status, setups) =
-        tokio::join!(cluster.region_status(None), cluster.call(MemberSetupsRequest {}));
-    report.setups = setups.unwrap_or_default().members;
+    let (status, setups) = tokio::join!(cluster.region_status(None), cluster.member_setups(None));
+    report.setups = setups.unwrap_or_default();
 
     match status {
         Ok(status) => report.cluster = status,
@@ -145,6 +148,11 @@ pub(super) async fn members_without_quorum(
 ) -> Option<RegionStatusResponse> {
     let (context, credentials) = context.without_login().ok()?;
     context.unchecked(endpoint).ok()?.region_status(credentials).await.ok()
+}
+
+async fn setups_without_quorum(context: &Context, endpoint: &str) -> Option<Vec<MemberSetup>> {
+    let (context, credentials) = context.without_login().ok()?;
+    context.unchecked(endpoint).ok()?.member_setups(credentials).await.ok()
 }
 
 async fn members_of_etcd(cluster: &Cluster) -> Vec<RegionMember> {

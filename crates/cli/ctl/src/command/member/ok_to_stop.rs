@@ -4,7 +4,6 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, shown};
-use metastore_proto::metastore::v1::MemberSetupsRequest;
 use serde_json::json;
 
 use super::session::Session;
@@ -73,7 +72,7 @@ async fn failed_reloads(
     session: &Session,
     members: impl Iterator<Item = (u64, &str)>,
 ) -> Result<Vec<String>, Failure> {
-    let setups = survey::or_default(session.member().call(MemberSetupsRequest {}).await)?.members;
+    let setups = survey::or_default(session.member().member_setups(None).await)?;
     let describe = |(id, name)| {
         let flags = &setups.iter().find(|it| it.id == id)?.failed_tls_flags;
         let list = flags.join(", --");
