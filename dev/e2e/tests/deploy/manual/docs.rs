@@ -182,9 +182,9 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
     let directories = [&replacements, &machines::scripts(), &binaries.folder];
     let directories = directories.map(|directory| directory.display().to_string()).join(":");
     let mut shell = process::Command::new("bash");
-    // The programs would warn of the variables that configure the tests.
+    // The programs would obey the caller's variables, or warn of them.
     for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"METASTORE_") {
+        if ["METASTORE", "ETCD"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             shell.env_remove(name);
         }
     }
