@@ -38,7 +38,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use admission::{Admission, Reservation};
 use replication::consensus::Consensus;
@@ -124,6 +124,7 @@ pub(crate) struct Core {
     refusals: ReplyBatcher,
     position_requests: Vec<oneshot::Sender<Position>>,
     run_state: RunState,
+    stop_timeout: Duration,
 }
 
 /// How the core task reaches the disk.
@@ -182,6 +183,7 @@ impl Core {
             refusals: ReplyBatcher::default(),
             position_requests: Vec::new(),
             run_state: RunState::Running,
+            stop_timeout: handle.config().timeouts.stop,
         })
     }
 
@@ -201,7 +203,13 @@ impl Core {
             (Box::new(self), ended)
         });
         match errands.run(runtime, task).map_err(CoreError::Thread)? {
-            Ok((_core, ended)) => ended,
+            Ok((mut core, ended)) => {
+                if ended.is_ok() && matches!(core.run_state, RunState::Stopping) {
+                    // A slow save must not make the stop fail.
+                    core.applier.stop_cleanly(Instant::now() + core.stop_timeout / 2);
+                }
+                ended
+            }
             Err(failure) => std::panic::resume_unwind(failure.into_panic()),
         }
     }

@@ -451,8 +451,19 @@ impl ApplierLoop {
             self.check_free_space();
         }
         self.outputs.pressure.relieve(now, self.disk_planner.room_bytes());
-        if !self.applier.state().is_unloaded() && !self.awaits_sweep() {
+        if self.may_save() {
             self.outputs.state_saver.maybe_begin(self.applier.state(), self.applier.garbage());
+        }
+    }
+
+    fn may_save(&self) -> bool {
+        !self.applier.state().is_unloaded() && !self.awaits_sweep()
+    }
+
+    /// See [`StateSaver::save_at_stop`].
+    pub(crate) fn save_at_stop(&mut self, deadline: Instant) {
+        if self.may_save() {
+            self.outputs.state_saver.save_at_stop(self.applier.state(), deadline);
         }
     }
 

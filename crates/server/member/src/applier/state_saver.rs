@@ -15,7 +15,8 @@
 //! log                    ├──1──┼─────2─────┼─────────────────6─────────────────┤
 //! ```
 //!
-//! On a disk that is short, [`replication::disk_space`] asks for earlier saves.
+//! On a disk that is short, [`replication::disk_space`] asks for earlier saves. A clean stop saves
+//! after large compactions.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -56,6 +57,10 @@ const KEY_COUNT_INTERVAL: Duration = Duration::from_millis(50);
 /// The least room that is kept for each key, up to four margins in all. A compaction keeps the tombstones of its own revision, which
 /// may be as large as the deleted data. Deleting all keys must end the alarm even then, because no further revision can follow.
 const KEY_ROOM_BYTES: u64 = 256;
+
+/// A clean stop saves the state if compactions have removed so many changes since the last save.
+/// Fewer fit into the reserve of the smallest member, at the prices of any release.
+const REPLAYED_REMOVALS_MAX: u64 = 10_000;
 
 /// Saves the state of an engine.
 pub trait SaveMethod: Send + Sync {
@@ -192,6 +197,13 @@ pub struct AppliedState {
     pub term: Term,
 }
 
+impl AppliedState {
+    fn of(state: &State) -> AppliedState {
+        let view = state.reader().engine_view();
+        AppliedState { view, index: state.applied(), term: state.applied_term() }
+    }
+}
+
 /// Decides when the state is saved, see the module.
 pub struct StateSaver {
     core: CoreSender,
@@ -200,6 +212,8 @@ pub struct StateSaver {
     saved_bytes: u64,
     /// Log bytes since then.
     log_bytes: u64,
+    /// The changes that compactions had removed before the last successful save.
+    saved_removed_changes: u64,
     /// Log bytes since the free space of the disk was checked.
     unchecked_bytes: u64,
     /// Clients that wait for the next save: it begins at once, even if the log has hardly grown.
@@ -263,6 +277,7 @@ impl StateSaver {
             method,
             saved_bytes,
             log_bytes: 0,
+            saved_removed_changes: 0,
             unchecked_bytes: 0,
             requests: Vec::new(),
             is_rewrite: false,
@@ -329,9 +344,13 @@ impl StateSaver {
 
     /// Blocks until a running save has let go of its state. Its report follows as usual.
     pub(crate) fn wait(&self) {
-        while self.running.as_ref().is_some_and(|job| !job.thread.is_finished()) {
+        while self.is_running() {
             std::thread::sleep(Duration::from_millis(1));
         }
+    }
+
+    fn is_running(&self) -> bool {
+        self.running.as_ref().is_some_and(|job| !job.thread.is_finished())
     }
 
     pub(crate) fn check(&self) -> StateCheck {
@@ -479,8 +498,7 @@ impl StateSaver {
         };
         self.saved_bytes = state.reader().published().size.in_use_bytes;
         (self.log_bytes, self.failed) = (0, None);
-        let (index, term) = (state.applied(), state.applied_term());
-        let state = AppliedState { view: state.reader().engine_view(), index, term };
+        let state = AppliedState::of(state);
         self.spawn(Some(save), move |method, cancelled| {
             let begun = Instant::now();
             let saved = without_panic(|| match is_rewrite {
@@ -499,6 +517,33 @@ impl StateSaver {
             }
             saved
         });
+    }
+
+    /// Spares the next startup the replay of large deletions and compactions. It would need their
+    /// memory again and leave the same holes, and an older release could be killed by it. The save
+    /// is cancelled at the `deadline`.
+    pub(crate) fn save_at_stop(&mut self, state: &State, deadline: Instant) {
+        let removed = state.totals().removed_changes.saturating_sub(self.saved_removed_changes);
+        let has_room = self.fits && self.method.has_room_to_save();
+        if removed < REPLAYED_REMOVALS_MAX || !has_room {
+            return;
+        }
+
+        self.end();
+        let state = AppliedState::of(state);
+        self.spawn(None, |method, is_cancelled| {
+            let saved = method.save(state, is_cancelled);
+            match &saved {
+                Ok(saved) => tracing::info!(index = saved.index.0, "saved snapshot"),
+                Err(error) => tracing::warn!("failed to save a snapshot at shutdown: {error:#}"),
+            }
+            saved
+        });
+
+        while self.is_running() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        self.end();
     }
 
     /// Runs `job` on a thread, and reports its result.
@@ -541,8 +586,9 @@ impl StateSaver {
         self.retry_at = Instant::now() + RETRY_PAUSE + begun.elapsed();
         self.unchecked_bytes = FREE_SPACE_CHECK_BYTES;
         match (&saved, save) {
-            (Ok(saved), Some(_)) => {
+            (Ok(saved), Some(save)) => {
                 tracing::info!(index = saved.index.0, "saved snapshot");
+                self.saved_removed_changes = save.removed_changes;
                 self.can_shrink = true;
             }
             (Err(error), Some(save)) => {

@@ -97,10 +97,16 @@ impl ApplierRunner {
         self.shared.want_thread(&mut state);
         None
     }
-}
 
-impl Drop for ApplierRunner {
-    fn drop(&mut self) {
+    /// Applies what waits, and prepares the next startup until the `deadline`.
+    pub(crate) fn stop_cleanly(&mut self, deadline: Instant) {
+        if let Some(mut applier) = self.finish() {
+            applier.save_at_stop(deadline);
+        }
+    }
+
+    /// Ends the thread after the last turn. Returns the applier, unless it has failed.
+    fn finish(&mut self) -> Option<Box<ApplierLoop>> {
         let mut state = self.shared.state.lock();
         state.is_closed = true;
         self.shared.want_thread(&mut state);
@@ -109,8 +115,13 @@ impl Drop for ApplierRunner {
             // It catches the panics of the applier.
             let _ = thread.join();
         }
-        let applier = self.shared.state.lock().applier.take();
-        drop(applier);
+        self.shared.state.lock().applier.take()
+    }
+}
+
+impl Drop for ApplierRunner {
+    fn drop(&mut self) {
+        drop(self.finish());
     }
 }
 

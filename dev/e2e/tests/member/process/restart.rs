@@ -141,3 +141,42 @@ async fn a_restart_with_much_data_uses_at_most_three_tenths_more_memory() {
     let after = peak_memory_bytes(&member);
     assert!(after < before / 10 * 13, "{after} bytes after a restart, {before} before");
 }
+
+/// An older release needs more memory to replay a deletion than this one has admitted it with.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_start_after_a_clean_stop_does_not_repeat_a_large_compacted_deletion() {
+    let mut member = Member::start(&["--engine=memory", "--unsafe-no-fsync"]);
+    let mut kv = member.kv().await;
+    let value = "x".repeat(8000);
+    for batch in 0..100 {
+        let puts = (0..100).map(|key| put(&format!("gone/{batch}/{key}"), &value));
+        let success = puts
+            .map(|put| pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) });
+        let txn = pb::TxnRequest { success: success.collect(), ..Default::default() };
+        kv.txn(txn).await.expect("txn");
+    }
+
+    let delete = pb::DeleteRangeRequest {
+        key: "gone/".into(),
+        range_end: "gone0".into(),
+        ..Default::default()
+    };
+    kv.delete_range(delete).await.expect("delete");
+
+    let mut lease = LeaseClient::new(member.channel().await);
+    lease.lease_grant(pb::LeaseGrantRequest { ttl: 600, id: 7 }).await.expect("grant");
+    let kept = kv.put(pb::PutRequest { lease: 7, ..put("leased", "1") }).await.expect("put");
+    let revision = kept.into_inner().header.expect("a header").revision;
+    kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
+
+    let contents = read_all(&member).await;
+    let before = peak_memory_bytes(&member);
+    member = member.stopped().await;
+    member.serve();
+
+    // The deleted values have 80 MB.
+    let after = peak_memory_bytes(&member);
+    assert!(after + 40_000_000 < before, "{after} bytes after a restart, {before} before");
+    assert_eq!(read_all(&member).await, contents);
+}
