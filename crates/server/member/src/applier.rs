@@ -5,6 +5,7 @@
 //! | `applier_loop` | runs a turn, then sends its replies and watch events |
 //! | [`engines`] | opens the configured engine, and installs snapshots |
 //! | [`state_saver`] | saves the state while writes continue |
+//! | [`save_method`] | what an engine provides for that |
 //! | `snapshot_method`, `flush_method` | how each engine saves, and how much space that takes |
 //! | `unused_files` | takes their place while RocksDB is not open for writing |
 //! | `volumes` | measures the free space |
@@ -19,6 +20,7 @@ pub mod engines;
 pub(crate) mod flush_method;
 mod lease_counts;
 mod pressure;
+pub mod save_method;
 pub(crate) mod snapshot_method;
 pub mod state_saver;
 mod sweep_pace;

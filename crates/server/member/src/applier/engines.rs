@@ -27,8 +27,8 @@ use storage::files::FileError;
 use storage::read_back::Damage;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
+use super::save_method::SaveMethod;
 use super::snapshot_method::SnapshotMethod;
-use super::state_saver::SaveMethod;
 use crate::capacity::{Capacity, DataSize};
 
 /// Bytes of a snapshot file read at a time.

@@ -14,7 +14,7 @@ use storage::volume::{Reserve, Volume};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
 
-use super::state_saver::{AppliedState, SaveMethod};
+use super::save_method::{AppliedState, SaveMethod};
 use crate::capacity::DataSize;
 use crate::requests::messages::SavedState;
 

@@ -12,7 +12,7 @@ use storage::read_back::{Damage, Pace};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 use telemetry::metrics::METRICS;
 
-use super::state_saver::{AppliedState, SaveMethod};
+use super::save_method::{AppliedState, SaveMethod};
 use crate::requests::messages::SavedState;
 
 /// Snapshot files kept while the disk has room: the newest, and one to fall back to.

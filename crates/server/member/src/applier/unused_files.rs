@@ -9,7 +9,7 @@ use state::LogIndex;
 use storage::data_dir::DataDir;
 use storage::read_back::{Damage, Pace};
 
-use super::state_saver::{AppliedState, SaveMethod};
+use super::save_method::{AppliedState, SaveMethod};
 use crate::requests::messages::SavedState;
 
 pub(super) struct UnusedFiles {

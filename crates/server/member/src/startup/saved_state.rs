@@ -25,7 +25,7 @@ use storage::log_start::Segments;
 use storage::snapshots::SnapshotName;
 
 use crate::applier::engines::{self, Installer, OpenEngine};
-use crate::applier::state_saver::SaveMethod;
+use crate::applier::save_method::SaveMethod;
 
 /// See [`OpenEngine`] for the fields that it has too.
 pub struct SavedState {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use state::alarms::Quota;
 use state::command::{Command, Operation, Put, begin_batch, push_command};
 use state::engine::memory::MemoryEngine;
-use state::{ClusterId, ClusterTime, RequestId};
+use state::{ClusterId, ClusterTime, RequestId, Term};
+use storage::read_back::Pace;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use super::*;
