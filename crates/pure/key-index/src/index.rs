@@ -324,6 +324,11 @@ impl KeyIndex {
     /// Drops at most `limit` versions that are superseded at or below the compacted revision and
     /// that no open view can see. The effect on the tree shows with the next publish.
     pub fn sweep(&mut self, limit: usize) -> Sweep {
+        self.sweep_up_to(Revision::MAX, limit)
+    }
+
+    /// The same, but what is superseded after `revision` stays, as if a view could see it.
+    pub fn sweep_up_to(&mut self, revision: Revision, limit: usize) -> Sweep {
         let Some(compacted) = self.published.shared().compacted() else {
             return Sweep { dropped: Vec::new(), done: true, blocked: false };
         };
@@ -332,6 +337,7 @@ impl KeyIndex {
         }
 
         let lowest_read = self.published.lowest_read().expect("the store is compacted");
+        let lowest_read = lowest_read.min(revision);
         let replaced_before = self.tree.bytes.replaced;
         let sweep = if self.tree.is_packed {
             let KeyIndex { packed_garbage, tree, edits, .. } = self;

@@ -195,7 +195,10 @@ impl Keyspace {
         if self.swept {
             return (if is_hashed { SweepProgress::Done } else { SweepProgress::More }, Vec::new());
         }
-        let sweep = self.index.sweep(SWEEP_VERSIONS_PER_SLICE);
+
+        // A hash takes memory while it runs, and frees more at its end. The engine needs that for
+        // the removals, so those of each compaction wait for its hash.
+        let sweep = self.index.sweep_up_to(self.hashes.hashed_to(), SWEEP_VERSIONS_PER_SLICE);
         let progress = match (sweep.done, sweep.blocked && sweep.dropped.is_empty()) {
             _ if !is_hashed => SweepProgress::More,
             (true, _) => SweepProgress::Done,

@@ -6,4 +6,5 @@ mod golden;
 mod hash_vectors;
 mod model;
 mod permissions;
+mod sweep_order;
 mod tenants;

@@ -128,6 +128,12 @@ impl HashWriter {
         }
     }
 
+    /// Every compaction up to this revision has its hash.
+    pub(crate) fn hashed_to(&self) -> Revision {
+        let pending = self.compactions.iter().find(|compaction| compaction.hash.is_none());
+        pending.map_or(Revision::MAX, |compaction| compaction.request.compacted)
+    }
+
     /// Whether [`HashWriter::step`] has nothing to do.
     pub(crate) fn is_done(&self) -> bool {
         self.running.is_none()
