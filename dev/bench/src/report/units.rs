@@ -39,7 +39,10 @@ pub(crate) fn slowdown(factor: f64) -> String {
 
 /// For a factor so near to 1 that [`ratio`] would hide the difference.
 pub(crate) fn change(factor: f64) -> String {
-    format!("{:+.0}%", (factor - 1.0) * 100.0)
+    let percent = ((factor - 1.0) * 100.0).round();
+
+    // Adding zero turns -0 into 0.
+    format!("{:+.0}%", percent + 0.0)
 }
 
 /// A figure, followed by its ratio to etcd's if there is one.
@@ -93,7 +96,7 @@ mod tests {
         assert_eq!(sizes, ["0 B", "1,000 B", "330 KiB", "-2.0 MiB"]);
         assert_eq!(compared(&rate(23_678.0), Some(0.324)), "24,000/s, 0.32× etcd's");
         assert_eq!(compared("24 ms", Some(0.001)), "24 ms, under 0.01× etcd's");
-        assert_eq!(change(1.02), "+2%");
+        assert_eq!([1.02, 0.999, 0.97].map(change), ["+2%", "+0%", "-3%"]);
     }
 
     #[test]
