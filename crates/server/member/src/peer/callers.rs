@@ -39,10 +39,16 @@ impl Peers {
         let patience = CALL_BACK_MIN.max(2 * self.0.election);
         let mut calls: FuturesUnordered<_> = urls
             .iter()
-            .map(|url| timeout(patience, get_once(&self.0.dialer, url, MEMBERS_PATH)))
+            .map(|url| async move {
+                (url, timeout(patience, get_once(&self.0.dialer, url, MEMBERS_PATH)).await)
+            })
             .collect();
-        while let Some(response) = calls.next().await {
+        while let Some((url, response)) = calls.next().await {
             if matches!(response, Ok(Ok(response)) if response.headers().get(RUN) == Some(run)) {
+                if let Some(link) = self.0.links.lock().get(&member) {
+                    link.set_reached_once(url);
+                }
+
                 return true;
             }
         }

@@ -150,6 +150,11 @@ impl Link {
         self.urls.lock().listed = parse(urls);
     }
 
+    /// The member has responded to a call back, perhaps before the first round trip.
+    pub(super) fn set_reached_once(&self, url: &Url) {
+        self.urls.lock().reached.get_or_insert_with(|| url.clone());
+    }
+
     pub(super) fn urls(&self, announced: &[Url]) -> Vec<Url> {
         self.urls.lock().candidates(announced)
     }
@@ -285,9 +290,20 @@ impl LaneTask {
         let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
         let answer = sender.send_request(request);
         self.state.lock().connected_since = Some(Instant::now());
-        let _ends_with_this_stream =
-            measured.map(|sender| self.spawn_round_trips(url.clone(), sender));
+
+        // As a task of its own, it could record a late response for the next connection.
+        let round_trips = async {
+            if let Some(sender) = measured {
+                self.measure_round_trips(url, sender).await;
+            }
+
+            // The stream of messages ends with the connection, and reports it.
+            std::future::pending().await
+        };
+
         tokio::select! {
+            biased;
+            never = round_trips => never,
             answer = answer => self.ended(&answer?),
             () = self.until_moved(url) => Err(LaneError::Moved),
         }
@@ -340,43 +356,43 @@ impl LaneTask {
         }
     }
 
-    /// Asks the other member for its report from time to time, and measures how long that takes, until the returned guard is dropped.
-    fn spawn_round_trips(&self, url: Url, mut sender: http2::SendRequest<PeerBody>) -> DropGuard {
-        let (peers, to, state) = (self.peers.clone(), self.to, Arc::clone(&self.state));
-        let seconds = METRICS.peers.round_trip.with_label_values(&[&label(to)]);
-        let urls = Arc::clone(&self.urls);
-        spawn_guarded(async move {
-            let mut has_warned = false;
-            loop {
-                let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
-                let request = request.body(Either::Right(Body::empty()));
-                let begun = Instant::now();
-                let answer = sender.send_request(request.expect("all parts are valid")).await;
-                // The stream of messages ends with the connection, and reports it.
-                let Ok(answer) = answer else { return };
-                let is_first = !std::mem::replace(&mut state.lock().has_responded, true);
-                seconds.observe(begun.elapsed().as_secs_f64());
-                state.lock().round_trips.push(begun.elapsed());
-                let round_trip = state.lock().round_trips.confirmed().filter(|_| !has_warned);
-                if let Some(advice) = round_trip.and_then(|it| timeout_advice(peers.0.election, it))
-                {
-                    tracing::warn!(%to, "{advice}");
-                    has_warned = true;
-                }
-                let received = read_report(answer).await.ok();
-                if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, to)) {
-                    if is_first {
-                        urls.lock().reached = Some(url.clone());
-                    }
-                    state.lock().is_other_cluster = false;
-                    peers.take_report(to, &report);
-                }
-                let is_known = state.lock().round_trips.confirmed().is_some();
-                let pause =
-                    if is_known { PEER_ROUND_TRIP_INTERVAL } else { FIRST_ROUND_TRIPS_INTERVAL };
-                tokio::time::sleep(pause).await;
+    /// Asks the other member for its report from time to time, and measures how long that takes.
+    /// Returns when the connection breaks.
+    async fn measure_round_trips(&self, url: &Url, mut sender: http2::SendRequest<PeerBody>) {
+        let LaneTask { peers, to, state, urls, .. } = self;
+        let seconds = METRICS.peers.round_trip.with_label_values(&[&label(*to)]);
+        let mut has_warned = false;
+
+        loop {
+            let request = request(peers, *to, url, "GET", MEMBERS_PATH);
+            let request = request.body(Either::Right(Body::empty()));
+            let begun = Instant::now();
+            let answer = sender.send_request(request.expect("all parts are valid")).await;
+            let Ok(answer) = answer else { return };
+
+            let is_first = !std::mem::replace(&mut state.lock().has_responded, true);
+            seconds.observe(begun.elapsed().as_secs_f64());
+            state.lock().round_trips.push(begun.elapsed());
+            let round_trip = state.lock().round_trips.confirmed().filter(|_| !has_warned);
+            if let Some(advice) = round_trip.and_then(|it| timeout_advice(peers.0.election, it)) {
+                tracing::warn!(%to, "{advice}");
+                has_warned = true;
             }
-        })
+
+            let received = read_report(answer).await.ok();
+            if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, *to)) {
+                if is_first {
+                    urls.lock().reached = Some(url.clone());
+                }
+                state.lock().is_other_cluster = false;
+                peers.take_report(*to, &report);
+            }
+
+            let is_known = state.lock().round_trips.confirmed().is_some();
+            let pause =
+                if is_known { PEER_ROUND_TRIP_INTERVAL } else { FIRST_ROUND_TRIPS_INTERVAL };
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 
@@ -428,7 +444,10 @@ pub(super) async fn connect_with(
         .keep_alive_timeout(silence / 2)
         .keep_alive_while_idle(true);
     let (sender, connection) = protocol.handshake(TokioIo::new(socket)).await?;
-    Ok((sender, spawn_guarded(connection)))
+
+    let ended = CancellationToken::new();
+    task::spawn(ended.clone().run_until_cancelled_owned(connection));
+    Ok((sender, ended.drop_guard()))
 }
 
 /// No HTTP/2 connection.
@@ -447,13 +466,6 @@ impl From<ConnectError> for LaneError {
             ConnectError::Http(error) => LaneError::Http(error),
         }
     }
-}
-
-/// Runs a task until the returned guard is dropped.
-fn spawn_guarded(task: impl Future<Output: Send> + Send + 'static) -> DropGuard {
-    let ended = CancellationToken::new();
-    task::spawn(ended.clone().run_until_cancelled_owned(task));
-    ended.drop_guard()
 }
 
 const _: () = assert!(PEER_RECONNECT_MIN.as_nanos() < PEER_RECONNECT_MAX.as_nanos());
