@@ -1,6 +1,7 @@
 //! The process of a member, and the waits for what becomes of it.
 
 use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// waiting once it has named one this often, which takes longer than an election timeout.
 const REASONS_COUNT_MIN: usize = 12;
 const LISTENS: &str = "now serving peer/client/metrics";
+const RESTARTS: &str = "this member must start again";
 /// Parts of the reasons that end by themselves.
 const TRANSIENT_REASONS: [&str; 3] =
     ["asks the other members", "is catching up", "has recorded its repair"];
@@ -114,7 +116,7 @@ impl Process {
     pub(crate) fn status(&mut self) -> Result<Option<ExitStatus>> {
         let status = self.child.try_wait()?;
         if let Some(status) = status {
-            promises::ends_in_order(status.code(), &self.log())?;
+            promises::ends_in_order(status.code(), &self.log()).with_context(|| status)?;
         }
         Ok(status)
     }
@@ -123,7 +125,22 @@ impl Process {
         if self.status()?.is_none() {
             kill_process(Pid::from_child(&self.child), Signal::TERM)?;
         }
-        poll(|| self.status())?.context("the member hangs in its shutdown")
+
+        let ended = poll(|| Ok(self.child.try_wait()?))?;
+        let status = ended.context("the member hangs in its shutdown")?;
+
+        // A member catches the signal only once it has loaded its data.
+        if status.signal() == Some(Signal::TERM.as_raw()) && self.is_starting_again() {
+            promises::never_panics(&self.log())?;
+        } else {
+            self.status()?;
+        }
+
+        Ok(status)
+    }
+
+    fn is_starting_again(&self) -> bool {
+        self.log().rsplit_once(RESTARTS).is_some_and(|(_, after)| !after.contains(LISTENS))
     }
 
     pub(crate) fn kill(&mut self) {
@@ -194,5 +211,25 @@ fn a_member_that_ends_does_not_serve_and_one_that_a_signal_ends_has_crashed() ->
     assert!(matches!(start("exit 1")?.settle()?, State::Ended));
     assert!(start("exit 1")?.serve().is_err());
     assert!(start("kill -9 $$")?.settle().is_err());
+    Ok(())
+}
+
+#[test]
+fn the_signal_of_a_stop_may_end_a_member_only_while_it_starts_again() -> Result<()> {
+    let [port] = testkit::ports::free_ports();
+    let stop_after = |lines: &str| {
+        let log = tempfile::NamedTempFile::new()?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"echo "$0" >&2; exec sleep 60"#, lines]);
+
+        let mut process = Process::start(shell, Client { port }, log.path())?;
+        process.listen()?;
+        anyhow::Ok(process.stop().is_ok())
+    };
+
+    assert!(stop_after(&format!("{LISTENS}\n{RESTARTS}"))?);
+    assert!(!stop_after(&format!("{LISTENS}\n{RESTARTS}\nit has panicked"))?);
+    assert!(!stop_after(&format!("{RESTARTS}\n{LISTENS}"))?);
+    assert!(!stop_after(LISTENS)?);
     Ok(())
 }
