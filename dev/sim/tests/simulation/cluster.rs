@@ -10,7 +10,7 @@ use crate::scaled;
 const SEEDS: u64 = 200;
 
 /// Seeds that have found something once, or that meet a situation which the others miss.
-const KNOWN: &[u64] = &[326, 357, 302_063, 280_001, 370_212, 380_356, 1_799_082_314_723];
+const KNOWN: &[u64] = &[326, 357, 1292, 302_063, 280_001, 370_212, 380_356, 1_799_082_314_723];
 
 fn passes(seed: u64) -> Report {
     match run(seed) {

@@ -137,6 +137,11 @@ impl Consensus {
             return;
         }
         for mut message in messages {
+            // A recovery has begun while it waited. Its evidence would describe the new log.
+            if self.recovering.is_of_other_lineage(self.view(), &message) {
+                continue;
+            }
+
             let to = MemberId(message.to);
             let kind = message.get_msg_type();
             if kind == MessageType::MsgReadIndexResp {

@@ -199,3 +199,22 @@ fn a_second_attempt_does_not_confirm_the_first() {
     member.settle();
     assert_eq!(member.applied.iter().map(|entry| entry.term.0).collect::<Vec<_>>(), terms);
 }
+
+#[test]
+fn a_vote_that_waits_for_the_disk_is_not_sent_once_a_recovery_has_begun() {
+    for is_recovered in [false, true] {
+        let mut member = Member::of(3, 2);
+        member.tick(30);
+        let mut request = message(MessageType::MsgRequestVote, 3, 2);
+        (request.index, request.log_term) = (3, 1);
+        member.receive(&request);
+
+        if is_recovered {
+            step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[1, 2]));
+        }
+        member.settle();
+
+        assert_eq!(Term(member.term()).lineage(), u64::from(is_recovered));
+        assert_eq!(member.sent(MessageType::MsgRequestVoteResponse).is_empty(), is_recovered);
+    }
+}
