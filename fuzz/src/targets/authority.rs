@@ -1,4 +1,4 @@
-//! The first bytes of a connection: only the names of authorities change, however the bytes are cut.
+//! The first bytes of a connection: only authorities change, however the bytes are cut.
 //!
 //! The first byte says into which pieces the others are cut.
 
@@ -11,9 +11,12 @@ pub fn run(input: &[u8]) {
     let sent = [PREFACE, frames].concat();
     let whole = rewritten(&sent, sent.len());
     assert_eq!(whole, rewritten(&sent, usize::from(*piece_bytes) + 1));
+
+    let mut is_overwritten = false;
     for (before, after) in sent.iter().zip(&whole) {
+        is_overwritten = *after == b'-' && (is_overwritten || b",%/".contains(before));
         assert!(
-            before == after || (*before, *after) == (0x41, 0x66),
+            before == after || (*before, *after) == (0x41, 0x66) || is_overwritten,
             "{before:x} became {after:x}"
         );
     }
