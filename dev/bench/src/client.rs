@@ -234,7 +234,7 @@ fn check(reply: &Reply) -> Result<()> {
 #[derive(Debug)]
 pub(crate) struct Rejection {
     pub(crate) code: i32,
-    text: String,
+    pub(crate) text: String,
 }
 
 impl fmt::Display for Rejection {

@@ -68,6 +68,26 @@ impl Target {
         self.retry_within(PATIENCE, attempt).await
     }
 
+    /// Retries one of several requests that compete for the same memory, and counts it in `served`.
+    ///
+    /// The last one waits for all others, for longer on a slow machine. So it gives up only after a
+    /// whole patience in which none was served.
+    pub(super) async fn retry_among_others<T>(
+        &self,
+        served: &Cell<usize>,
+        mut attempt: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        let is_refusal = |error: &Error| error.is::<Rejection>() && is_transient(error);
+
+        loop {
+            let served_before = served.get();
+            match self.retry(&mut attempt).await {
+                Err(error) if is_refusal(&error) && served.get() > served_before => {}
+                result => return result.inspect(|_| served.set(served.get() + 1)),
+            }
+        }
+    }
+
     /// Each attempt may take `time_max`.
     async fn retry_within<T>(
         &self,
@@ -151,4 +171,32 @@ pub(super) fn is_transient(error: &Error) -> bool {
             || rejection.to_string().contains("too many requests")
     };
     !is_no_space(error) && error.downcast_ref().is_none_or(may_pass)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The member refuses a request ten times, and serves another at the first `others` of them.
+    async fn is_served_after(others: usize) -> bool {
+        let target = Target::new(Vec::new(), Duration::ZERO);
+        let served = Cell::new(0);
+        let mut attempts = 0;
+
+        let attempt = async || {
+            attempts += 1;
+            served.set(attempts.min(others));
+
+            let refusal = Rejection { code: 2, text: "etcdserver: too many requests".to_owned() };
+            if attempts > 10 { Ok(()) } else { Err(refusal.into()) }
+        };
+        target.retry_among_others(&served, attempt).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_request_waits_only_while_others_are_served() {
+        assert!(is_served_after(10).await);
+        assert!(!is_served_after(3).await);
+        assert!(!is_served_after(0).await);
+    }
 }

@@ -1,6 +1,7 @@
 //! The requests of a search. The keys are numbered: fills add at the end, deletions take from the
 //! beginning. A refusal for lack of memory is never a failure, except at the recovery.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -210,12 +211,14 @@ impl<'a> Store<'a> {
 
     async fn read_at_once(&self, readers: Readers) -> Result<()> {
         let calls = readers.calls.iter().cycle().take(readers.count);
-        try_join_all(calls.map(|call| self.list(readers, *call))).await.map(drop)
+        let served = Cell::new(0);
+
+        try_join_all(calls.map(|call| self.list(readers, *call, &served))).await.map(drop)
     }
 
     /// Reads the first keys. If they need more memory than is free, it asks for fewer, as the manual
     /// says. If the member has no room for its connection, it connects again.
-    async fn list(&self, readers: Readers, call: Call) -> Result<()> {
+    async fn list(&self, readers: Readers, call: Call, served: &Cell<usize>) -> Result<()> {
         let address = self.target.addresses[self.through % self.target.addresses.len()];
         let mut limit =
             (readers.list_bytes / (self.shape.key_bytes + self.shape.value_bytes)) as i64;
@@ -246,7 +249,7 @@ impl<'a> Store<'a> {
             result
         };
 
-        let list = self.target.retry(attempt).await?;
+        let list = self.target.retry_among_others(served, attempt).await?;
         ensure!(list.kvs.len() as i64 == list.count.min(limit), "a list is not whole");
         Ok(())
     }
