@@ -177,8 +177,11 @@ pub(super) fn is_transient(error: &Error) -> bool {
 mod tests {
     use super::*;
 
-    /// The member refuses a request ten times, and serves another at the first `others` of them.
-    async fn is_served_after(others: usize) -> bool {
+    const REFUSAL: &str = "etcdserver: too many requests";
+
+    /// The member rejects a request ten times, and serves another at the first `others` of them.
+    /// Returns how many are served in the end, unless the request has given up.
+    async fn served_after(text: &str, others: usize) -> Option<usize> {
         let target = Target::new(Vec::new(), Duration::ZERO);
         let served = Cell::new(0);
         let mut attempts = 0;
@@ -187,16 +190,21 @@ mod tests {
             attempts += 1;
             served.set(attempts.min(others));
 
-            let refusal = Rejection { code: 2, text: "etcdserver: too many requests".to_owned() };
-            if attempts > 10 { Ok(()) } else { Err(refusal.into()) }
+            let rejection = Rejection { code: 2, text: text.to_owned() };
+            if attempts > 10 { Ok(()) } else { Err(rejection.into()) }
         };
-        target.retry_among_others(&served, attempt).await.is_ok()
+        target.retry_among_others(&served, attempt).await.ok().map(|()| served.get())
     }
 
     #[tokio::test]
     async fn a_request_waits_only_while_others_are_served() {
-        assert!(is_served_after(10).await);
-        assert!(!is_served_after(3).await);
-        assert!(!is_served_after(0).await);
+        assert_eq!(served_after(REFUSAL, 10).await, Some(11));
+        assert_eq!(served_after(REFUSAL, 3).await, None);
+        assert_eq!(served_after(REFUSAL, 0).await, None);
+    }
+
+    #[tokio::test]
+    async fn another_error_ends_the_wait() {
+        assert_eq!(served_after("etcdserver: corrupt cluster", 10).await, None);
     }
 }
