@@ -55,6 +55,7 @@ use state::{KeyspaceId, LogIndex};
 mod activity;
 mod block_cache;
 mod cleaning;
+mod compaction_damage;
 mod contents;
 mod deletion_pace;
 mod flusher;
@@ -86,6 +87,7 @@ use crate::read_back::Damage;
 use crate::volume::Reserve;
 use block_cache::BlockCache;
 use cleaning::Cleaning;
+use compaction_damage::CompactionDamage;
 use contents::{Content, Contents};
 use folder::EngineFolder;
 use layout::{CHANGES, COUNTS, FORMAT, HISTORY, STEPS, Scope, TABLES};
@@ -131,6 +133,8 @@ struct Shared {
     write_buffer_bytes: u64,
     /// The first failed checksum.
     damage: OnceLock<Damage>,
+    /// `None` for files that are only read.
+    compaction_damage: Option<CompactionDamage>,
     /// See [`Flusher::outlast_full_disk`].
     reserve: OnceLock<Arc<Reserve>>,
     /// The log index of the last commit.
@@ -243,6 +247,7 @@ impl RocksEngine {
                 sizes: Mutex::new(options.clone()),
                 write_buffer_bytes: options.write_buffer_bytes,
                 damage: OnceLock::new(),
+                compaction_damage: opened.compaction_damage,
                 reserve: OnceLock::new(),
                 applied: AtomicU64::new(opened.applied.0),
                 durable: AtomicU64::new(opened.applied.0),

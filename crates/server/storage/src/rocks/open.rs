@@ -12,6 +12,7 @@ use state::schema::{Table, meta};
 use state::{ClusterId, KeyspaceId, LogIndex, MemberId, Version};
 
 use super::block_cache::BlockCache;
+use super::compaction_damage::CompactionDamage;
 use super::contents::{Content, Contents};
 use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, STEPS, Scope, TABLES, row_key};
 use super::options::RocksOptions;
@@ -96,6 +97,7 @@ pub(super) struct Opened {
     pub(super) mark: StepMark,
     /// `None` for files that are only read.
     pub(super) cache: Option<BlockCache>,
+    pub(super) compaction_damage: Option<CompactionDamage>,
 }
 
 pub(super) fn open(
@@ -115,6 +117,7 @@ pub(super) fn open(
     if options.has_full_size_files() {
         super::deletion_pace::set(&mut database).map_err(rocks)?;
     }
+    let compaction_damage = Some(CompactionDamage::listen(&mut database));
     let opening_bytes = opening_buffer_bytes(path, options);
     let families = options.families(&database, &cache.cache, opening_bytes, !rows.is_encrypted());
     let db = DB::open_cf_descriptors(&database, path, families).map_err(|error| {
@@ -134,7 +137,7 @@ pub(super) fn open(
     if metadata.format(owner)? < Some(FORMAT_VERSION) {
         metadata.write_format(owner)?;
     }
-    Ok(Opened { cache: Some(cache), ..read_metadata(db, path, owner, rows)? })
+    Ok(Opened { cache: Some(cache), compaction_damage, ..read_metadata(db, path, owner, rows)? })
 }
 
 /// Opens the files without changing one. Returns `None` if nothing was ever flushed.
@@ -192,7 +195,16 @@ pub(super) fn read_metadata(
     let rows = metadata.rows(&mut found)?;
     let mut contents = Contents::default();
     found.into_iter().for_each(|(id, content)| contents.set(id, content));
-    Ok(Opened { applied, contents, rows, has_keyspaces, mark, db, cache: None })
+    Ok(Opened {
+        applied,
+        contents,
+        rows,
+        has_keyspaces,
+        mark,
+        db,
+        cache: None,
+        compaction_damage: None,
+    })
 }
 
 /// After a lack of space, RocksDB resumes only with room for a write buffer of the size that it was opened with. On a disk that is

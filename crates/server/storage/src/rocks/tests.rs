@@ -16,6 +16,7 @@ use super::*;
 use crate::encryption::tests::data_keys;
 use crate::tests::error_chain::chain;
 
+mod compaction_damage;
 mod file_sizes;
 mod full_disk;
 mod steps;
