@@ -122,7 +122,9 @@ struct Commit {
 
 /// What the engine shares with its views and its flusher.
 struct Shared {
-    db: DB,
+    /// Before `db`, so that it is dropped first. `None` for files that are only read.
+    _compaction_damage: Option<CompactionDamage>,
+    db: Arc<DB>,
     /// After `db`, because fields are dropped in order, and the files are removed after the database is closed.
     folder: EngineFolder,
     rows: Rows,
@@ -132,9 +134,7 @@ struct Shared {
     sizes: Mutex<RocksOptions>,
     write_buffer_bytes: u64,
     /// The first failed checksum.
-    damage: OnceLock<Damage>,
-    /// `None` for files that are only read.
-    compaction_damage: Option<CompactionDamage>,
+    damage: Arc<OnceLock<Damage>>,
     /// See [`Flusher::outlast_full_disk`].
     reserve: OnceLock<Arc<Reserve>>,
     /// The log index of the last commit.
@@ -237,17 +237,20 @@ impl RocksEngine {
         options: &RocksOptions,
         rows: Rows,
     ) -> RocksEngine {
+        let db = Arc::new(opened.db);
+        let damage = opened.compaction_damage.as_ref().map(|it| it.attach(&db));
+
         let engine = RocksEngine {
             shared: Arc::new(Shared {
-                db: opened.db,
+                _compaction_damage: opened.compaction_damage,
+                db,
                 folder,
                 rows,
                 values: Values::new(options.value_cache_bytes()),
                 cache: opened.cache,
                 sizes: Mutex::new(options.clone()),
                 write_buffer_bytes: options.write_buffer_bytes,
-                damage: OnceLock::new(),
-                compaction_damage: opened.compaction_damage,
+                damage: damage.unwrap_or_default(),
                 reserve: OnceLock::new(),
                 applied: AtomicU64::new(opened.applied.0),
                 durable: AtomicU64::new(opened.applied.0),

@@ -17,7 +17,7 @@ use state::LogIndex;
 use state::engine::EngineError;
 
 use super::layout::{CHANGES, FAMILIES, METADATA};
-use super::{RocksActivity, RocksOptions, Shared, compaction_damage, engine_error, read_back};
+use super::{RocksActivity, RocksOptions, Shared, engine_error, read_back};
 use crate::read_back::{Damage, Pace};
 use crate::volume::Reserve;
 
@@ -70,10 +70,8 @@ impl Flusher {
         read_back::check(&self.shared, pace)
     }
 
-    /// The first damage that any read or compaction of this engine has found. Call it regularly: a
-    /// flush may be waiting for a compaction that cannot succeed, and this ends the wait.
+    /// The first damage that any read or compaction of this engine has found.
     pub fn damage(&self) -> Option<&Damage> {
-        compaction_damage::handle(&self.shared);
         self.shared.damage.get()
     }
 

@@ -11,7 +11,7 @@ use rocksdb::{Error, ErrorKind, WriteBatch, WriteOptions, properties};
 use state::engine::EngineError;
 
 use super::open::without_log;
-use super::{Shared, compaction_damage, engine_error};
+use super::{Shared, engine_error};
 use crate::volume::settle;
 
 /// The pause before a rejected batch is written again.
@@ -64,12 +64,10 @@ pub(super) fn write(
 
 /// A write that waits inside RocksDB for a flush never learns that the flush has found the disk full. So an empty write, which
 /// must not wait, replaces a full buffer first.
-fn wait_while_stalled(shared: &Shared) {
-    let Shared { db, .. } = shared;
+fn wait_while_stalled(Shared { db, .. }: &Shared) {
     let mut impatient = without_log();
     impatient.set_no_slowdown(true);
     let would_wait = || {
-        compaction_damage::handle(shared);
         db.write_opt(WriteBatch::default(), &impatient)
             .is_err_and(|it| it.kind() == ErrorKind::Incomplete)
     };

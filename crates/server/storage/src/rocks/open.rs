@@ -117,7 +117,7 @@ pub(super) fn open(
     if options.has_full_size_files() {
         super::deletion_pace::set(&mut database).map_err(rocks)?;
     }
-    let compaction_damage = Some(CompactionDamage::listen(&mut database));
+    let compaction_damage = Some(CompactionDamage::listen(&mut database, path));
     let opening_bytes = opening_buffer_bytes(path, options);
     let families = options.families(&database, &cache.cache, opening_bytes, !rows.is_encrypted());
     let db = DB::open_cf_descriptors(&database, path, families).map_err(|error| {

@@ -56,7 +56,7 @@ impl OwnedSnapshot {
         reason = "a snapshot of the crate borrows the database, and a view outlives every borrow"
     )]
     fn new(shared: Arc<Shared>) -> OwnedSnapshot {
-        let db: *const DB = &raw const shared.db;
+        let db: *const DB = Arc::as_ptr(&shared.db);
         // SAFETY: the database is inside the allocation of `shared`. This struct owns `shared`,
         // drops it after the snapshot and never replaces it. Nobody can move the database out of
         // `Shared`, because there is no `&mut` to a value in an `Arc`. The reference of lifetime

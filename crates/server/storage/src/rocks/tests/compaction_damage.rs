@@ -58,6 +58,7 @@ fn the_engine_reports_the_damage_and_keeps_taking_writes() {
     add_files(&mut engine, 9..=100);
     drop(engine);
     let mut engine = folder.open();
+    engine.flusher().flush().expect("it waits only until the compaction has failed");
     add_files(&mut engine, 101..=110);
     assert!(engine.flusher().damage().is_some());
 
