@@ -57,7 +57,7 @@ impl OwnedSnapshot {
     )]
     fn new(shared: Arc<Shared>) -> OwnedSnapshot {
         let db: *const DB = Arc::as_ptr(&shared.db);
-        // SAFETY: the database is inside the allocation of `shared`. This struct owns `shared`,
+        // SAFETY: the database lives at least as long as `shared`. This struct owns `shared`,
         // drops it after the snapshot and never replaces it. Nobody can move the database out of
         // `Shared`, because there is no `&mut` to a value in an `Arc`. The reference of lifetime
         // `'static` leaves this struct only as a borrow of `&self`.
