@@ -2,7 +2,7 @@
 // Keep the versions equal to those of ../kubernetes, so that both share the build cache.
 module metastore.local/envtest
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/api v0.37.2

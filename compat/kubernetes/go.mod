@@ -3,7 +3,7 @@
 //	go get -t k8s.io/apiserver/pkg/storage/{etcd3,cacher}@VERSION
 module metastore.local/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 replace go.etcd.io/etcd/server/v3 => ./server
 

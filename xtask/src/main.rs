@@ -40,6 +40,9 @@ mod steps;
 mod suite;
 mod tidy;
 
+// The dependency only selects the features of libraries.
+use features_base as _;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 

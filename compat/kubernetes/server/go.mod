@@ -1,4 +1,4 @@
 // This module takes the place of etcd's server in Kubernetes' tests; see ../go.mod.
 module metastore.local/kubernetes/server
 
-go 1.26.0
+go 1.27.0

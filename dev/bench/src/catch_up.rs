@@ -78,7 +78,7 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Tabl
         report.add(&applied.shown_in(&format!("time {what}"), &subject.name, shown))?;
         let what = "p99 of other puts meanwhile".to_owned();
         let text = format!("{meanwhile_us:.0} µs beside {before_us:.0} µs before");
-        let ratio = Some(meanwhile_us / before_us).filter(|_| !is_reference);
+        let ratio = (!is_reference).then_some(meanwhile_us / before_us);
         let latency = row(what, subject, text, ratio, LATENCY_RATIO)
             .shown_in("p99 of other puts before", &subject.name, units::time(before_us / 1e6))
             .shown_in(

@@ -46,3 +46,6 @@ pub mod step;
 pub mod surface;
 mod ties;
 mod watching;
+
+// The dependency only selects the features of libraries.
+use features_shell as _;

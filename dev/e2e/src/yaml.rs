@@ -23,18 +23,20 @@ pub fn text(value: &Value) -> &str {
 fn next_value<'a>(parser: &mut Parser<'a, StrInput<'a>>) -> Option<Value> {
     loop {
         return Some(match parser.next_event()?.expect("valid YAML").0 {
-            Event::Scalar(text, ScalarStyle::Plain, ..) => match &*text {
+            Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } => match &*value {
                 "" | "~" => Value::Null,
                 plain => serde_json::from_str(plain).unwrap_or_else(|_| plain.into()),
             },
-            Event::Scalar(text, ..) => Value::from(&*text),
-            Event::SequenceStart(..) => std::iter::from_fn(|| next_value(parser)).collect(),
-            Event::MappingStart(..) => {
+            Event::Scalar { value, .. } => Value::from(&*value),
+            Event::SequenceStart { .. } => std::iter::from_fn(|| next_value(parser)).collect(),
+            Event::MappingStart { .. } => {
                 let entry = || Some((text(&next_value(parser)?).to_owned(), next_value(parser)?));
                 Value::Object(std::iter::from_fn(entry).collect())
             }
-            Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return None,
-            Event::Alias(_) => panic!("aliases are not supported"),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } | Event::StreamEnd { .. } => {
+                return None;
+            }
+            Event::Alias { .. } => panic!("aliases are not supported"),
             _ => continue,
         });
     }

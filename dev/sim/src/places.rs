@@ -74,7 +74,7 @@ pub fn run(seed: u64, planted: Option<Planted>) -> Result<Report, Violation> {
     let replicas = rng.usize(PODS_MIN..=PODS_MAX);
     let mut pods = vec![Pod { listed: replicas, ..Pod::default() }; PODS_MAX];
     let foreign = Disk { log: vec![u64::MAX], is_removed: true, ..Disk::default() };
-    pods[PODS_MAX - 1].disk = Some(foreign).filter(|_| rng.u8(..4) == 0);
+    pods[PODS_MAX - 1].disk = (rng.u8(..4) == 0).then_some(foreign);
     let mut release =
         Release { pods, replicas, history: Vec::new(), planted, report: Report::default() };
     // With frequent losses, most runs soon lack a quorum for good.

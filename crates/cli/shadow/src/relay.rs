@@ -87,7 +87,7 @@ impl Copies {
 /// Serves clients until the command ends.
 pub(super) async fn serve(listener: &TcpListener, connector: Connector, copies: &Sender<Part>) {
     let (connector, waiting_bytes) = (Arc::new(connector), Arc::new(AtomicUsize::new(0)));
-    for connection in 0.. {
+    for connection in 0..=u64::MAX {
         let Ok((client, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;

@@ -259,7 +259,6 @@ impl Watcher {
     /// }
     /// # });
     /// ```
-    #[must_use]
     pub fn into_stream(self) -> BoxStream<'static, Result<Vec<Event>, Error>> {
         let next = |mut it: Watcher| async move { Ok(Some((it.next().await?, it))) };
         Box::pin(try_unfold(self, next))

@@ -136,8 +136,8 @@ impl CheckpointHeader {
             compacted.0.cast_unsigned(),
         ];
         let mut bytes = [0; HEADER_BYTES];
-        for (field, number) in bytes.chunks_exact_mut(8).zip(numbers) {
-            field.copy_from_slice(&number.to_be_bytes());
+        for (field, number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+            *field = number.to_be_bytes();
         }
         bytes
     }

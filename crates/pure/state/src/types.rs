@@ -23,32 +23,39 @@ macro_rules! number {
 
 number!(
     /// A position in the raft log, from 1; 0 is "before the first entry".
-    LogIndex(u64), "log index {}"
+    LogIndex(u64),
+    "log index {}"
 );
 number!(
     /// A raft term, from 1; 0 before the first.
-    Term(u64), "term {}"
+    Term(u64),
+    "term {}"
 );
 number!(
     /// A member of the cluster; 0 is never a member.
-    MemberId(u64), "member {:x}"
+    MemberId(u64),
+    "member {:x}"
 );
 number!(
     /// A cluster; chosen when it is created.
-    ClusterId(u64), "cluster {:x}"
+    ClusterId(u64),
+    "cluster {:x}"
 );
 number!(
     /// A keyspace of the cluster. Ids are never reused.
-    KeyspaceId(u32), "keyspace {}"
+    KeyspaceId(u32),
+    "keyspace {}"
 );
 number!(
     /// One client request in the log, unique among the members of a cluster.
-    RequestId(u64), "request {:x}"
+    RequestId(u64),
+    "request {:x}"
 );
 number!(
     /// Cluster time in milliseconds: starts at 0 with the cluster, never decreases, and does not advance
     /// while no member runs. It is independent of any wall clock.
-    ClusterTime(u64), "cluster time {} ms"
+    ClusterTime(u64),
+    "cluster time {} ms"
 );
 
 impl MemberId {

@@ -52,10 +52,7 @@ impl Bucket {
         let age = now.saturating_duration_since(self.created);
         let debt = |paid_ns| Duration::from_nanos(paid_ns).saturating_sub(age);
         let paid = |paid_ns| u64::try_from((age + new(debt(paid_ns))?).as_nanos()).ok();
-        self.paid_ns
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, paid)
-            .map(debt)
-            .map_err(debt)
+        self.paid_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, paid).map(debt).map_err(debt)
     }
 }
 

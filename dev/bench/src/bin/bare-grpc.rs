@@ -55,6 +55,7 @@ async fn serve(socket: std::net::TcpStream) -> Result<()> {
     builder.initial_window_size(1 << 20).initial_connection_window_size(8 << 20);
     let (reader, writer) = TcpStream::from_std(socket)?.into_split();
     // The library flushes after each response with a larger message. This pipe collects what it writes until it waits.
+    #[expect(deprecated, reason = "another pipe would change the baseline of the benchmark")]
     let (collected, pipe) = tokio::io::simplex(PIPE_BYTES);
     tokio::spawn(async {
         let (mut collected, mut writer) = (BufReader::with_capacity(PIPE_BYTES, collected), writer);

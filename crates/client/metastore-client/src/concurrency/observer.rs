@@ -94,7 +94,6 @@ impl Observer {
     /// }
     /// # });
     /// ```
-    #[must_use]
     pub fn into_stream(self) -> BoxStream<'static, Result<KeyValue, Error>> {
         let next = |mut it: Observer| async move { Ok(Some((it.next().await?, it))) };
         Box::pin(try_unfold(self, next))

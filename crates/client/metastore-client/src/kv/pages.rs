@@ -151,7 +151,6 @@ impl Pages {
     /// println!("{} orders", orders.try_concat().await?.len());
     /// # });
     /// ```
-    #[must_use]
     pub fn into_stream(self) -> BoxStream<'static, Result<Vec<KeyValue>, Error>> {
         let next = |mut it: Pages| async move { Ok(it.next().await?.map(|page| (page, it))) };
         Box::pin(try_unfold(self, next))

@@ -147,7 +147,6 @@ impl Mirror {
     /// }
     /// # });
     /// ```
-    #[must_use]
     pub fn into_stream(self) -> BoxStream<'static, Result<Update, Error>> {
         let next = |mut it: Mirror| async move { Ok(Some((it.next().await?, it))) };
         Box::pin(try_unfold(self, next))

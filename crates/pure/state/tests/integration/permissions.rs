@@ -95,7 +95,7 @@ struct Generator(fastrand::Rng);
 impl Generator {
     fn text(&mut self, len: std::ops::RangeInclusive<usize>) -> Bytes {
         let len = self.0.usize(len);
-        (0..len).map(|_| [b'a', b'b', b'c'][self.0.usize(..3)]).collect::<Vec<u8>>().into()
+        (0..len).map(|_| b"abc"[self.0.usize(..3)]).collect::<Vec<u8>>().into()
     }
 
     /// A key and an end that leave at least one key in the range.

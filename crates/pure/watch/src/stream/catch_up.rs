@@ -68,7 +68,7 @@ impl WatchStream {
         let begin = || {
             let BehindWatcher { next, slot } = farthest;
             let (watcher, sharers) = (self.watchers.get(slot)?, self.watchers.behind_count());
-            let revisions = Some((next, target)).filter(|_| next > self.scans_through)?;
+            let revisions = (next > self.scans_through).then_some((next, target))?;
             Some((IndexSearch::begin(&index, (slot, watcher), revisions, sharers)?, next))
         };
         let Some((mut search, first)) = running.or_else(begin) else { return false };

@@ -252,6 +252,15 @@ mod tests {
             .map_err(|error| chain(&error))
     }
 
+    /// Anyone could sign with it. etcd rejects it too.
+    #[test]
+    fn an_empty_secret_is_rejected() {
+        let algorithm = TokenAlgorithm::Common(Algorithm::HS256);
+        let error = with_keys(algorithm, [Some(Vec::new()), None]).err().expect("an error");
+
+        assert!(error.ends_with("for HS256: the file is empty"), "{error}");
+    }
+
     #[test]
     fn keys_may_be_large_or_sec_1_and_a_certificate_may_be_the_public_key() {
         for (algorithm, key) in [
@@ -350,7 +359,7 @@ mod tests {
     #[test]
     fn the_end_of_a_token_may_be_a_fraction_of_a_second() {
         let ours = tokens(Algorithm::HS256, b"secret");
-        let key = EncodingKey::from_secret(b"secret");
+        let key = EncodingKey::from_secret(b"secret").expect("a key");
         for (exp, expected) in [(1e12 + 0.5, Some(ada())), (1.5, None)] {
             let claims = serde_json::json!({ "username": "ada", "revision": 7, "exp": exp });
             let token = encode(&Header::default(), &claims, &key).expect("signed");
@@ -372,7 +381,7 @@ mod tests {
             password_id: None,
             exp,
         };
-        let key = EncodingKey::from_secret(b"secret");
+        let key = EncodingKey::from_secret(b"secret").expect("a key");
         for (exp, expected) in [(None, Some(ada())), (Some(1), None), (Some(1 << 40), Some(ada()))]
         {
             let token = encode(&Header::default(), &claims(exp), &key).expect("signed");

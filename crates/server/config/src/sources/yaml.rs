@@ -131,9 +131,10 @@ impl<'a> Composer<'a> {
         let repeated = self.repeated.take();
         let rest_line = loop {
             match self.next_event() {
-                Ok(Event::StreamEnd) => break None,
-                Ok(Event::DocumentStart(..) | Event::DocumentEnd) => {}
-                Ok(Event::Scalar(text, style, ..)) if scalar(&text, style, None) == Node::Null => {}
+                Ok(Event::StreamEnd { .. }) => break None,
+                Ok(Event::DocumentStart { .. } | Event::DocumentEnd { .. }) => {}
+                Ok(Event::Scalar { value, style, .. })
+                    if scalar(&value, style, None) == Node::Null => {}
                 Err(YamlError::Syntax(error)) => break Some(error.marker().line()),
                 Ok(_) | Err(_) => break Some(self.line),
             }
@@ -142,7 +143,7 @@ impl<'a> Composer<'a> {
     }
 
     fn next_event(&mut self) -> Result<Event<'a>, YamlError> {
-        let Some(next) = self.parser.next_event() else { return Ok(Event::StreamEnd) };
+        let Some(next) = self.parser.next_event() else { return Ok(Event::stream_end()) };
         let (event, span) = next.map_err(YamlError::Syntax)?;
         self.line = span.start.line();
         Ok(event)
@@ -152,13 +153,15 @@ impl<'a> Composer<'a> {
     fn next_node(&mut self) -> Result<Option<Node>, YamlError> {
         let (node, anchor) = loop {
             break match self.next_event()? {
-                Event::Scalar(text, style, anchor, tag) => {
-                    (scalar(&text, style, tag.as_deref()), anchor)
+                Event::Scalar { value, style, anchor_id, tag, .. } => {
+                    (scalar(&value, style, tag.as_deref()), anchor_id)
                 }
-                Event::SequenceStart(_, anchor, _) => (self.list()?, anchor),
-                Event::MappingStart(_, anchor, _) => (self.map()?, anchor),
-                Event::Alias(anchor) => return self.copy(anchor).map(Some),
-                Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
+                Event::SequenceStart { anchor_id, .. } => (self.list()?, anchor_id),
+                Event::MappingStart { anchor_id, .. } => (self.map()?, anchor_id),
+                Event::Alias { anchor_id, .. } => return self.copy(anchor_id).map(Some),
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } | Event::StreamEnd { .. } => {
+                    return Ok(None);
+                }
                 _ => continue,
             };
         };
@@ -221,7 +224,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Node {
 
     let name = tag.map(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:").unwrap_or_default());
     match name.as_deref() {
-        None if style != ScalarStyle::Plain => Node::Text(text.to_owned()),
+        None if !matches!(style, ScalarStyle::Plain { .. }) => Node::Text(text.to_owned()),
         None if ["", "~", "null", "Null", "NULL"].contains(&text) => Node::Null,
         None | Some("bool" | "int" | "float" | "merge") => Node::Plain(text.to_owned()),
         Some("null") => Node::Null,

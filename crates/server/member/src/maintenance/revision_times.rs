@@ -86,7 +86,7 @@ impl RevisionTimes {
         let later = samples.partition_point(|sample| sample.time <= time);
         let is_missed =
             samples.get(later).is_some_and(|next| !next.is_precise() && time > next.earliest());
-        Some(samples.get(later.checked_sub(1)?)?.revision).filter(|_| !is_missed)
+        (!is_missed).then_some(samples.get(later.checked_sub(1)?)?.revision)
     }
 
     /// A time shortly before a revision that this member has, so that [`RevisionTimes::at`] returns an earlier revision for it.

@@ -311,7 +311,7 @@ fn read_state(
                 return; // The connection is gone.
             }
             if let Some(rate) = rate {
-                let due = Duration::from_millis(sent.saturating_mul(1000) / rate.get());
+                let due = Duration::from_millis(sent.saturating_mul(1000) / rate);
                 std::thread::sleep(due.saturating_sub(begun.elapsed()));
             }
         }

@@ -29,8 +29,8 @@ impl Defective {
             // The record of a stall would delay that of the panic.
             loaded.config.stall = None;
             plant(&mut loaded.config);
-            metastore::process::run_process(Program::Metastore, &loaded);
-            panic!("the member has no log");
+            let code = metastore::process::run_process(Program::Metastore, &loaded);
+            panic!("the member has no log: {code:?}");
         }
         let member = Setup::new().build();
         let command = member.command();

@@ -168,8 +168,7 @@ impl<'a> Location<'a> {
 
     /// Rejects what is left of a member without a manifest.
     fn reject_remains(self) -> Result<(), DataDirError> {
-        let flat_restore =
-            Some(self.path.join(UNFINISHED)).filter(|_| self.path.join(LOCK).exists());
+        let flat_restore = self.path.join(LOCK).exists().then(|| self.path.join(UNFINISHED));
         if let Some(found) =
             flat_restore.into_iter().chain([self.unfinished()]).find(|at| at.exists())
         {

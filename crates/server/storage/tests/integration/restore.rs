@@ -179,7 +179,7 @@ fn both_formats_restore_to_the_same_data() {
 fn with_page_bytes(file: &[u8], page_bytes: usize) -> Vec<u8> {
     const SMALL: usize = 4096;
     let mut large = vec![0; file.len() / SMALL * page_bytes];
-    for (number, page) in file.chunks_exact(SMALL).enumerate() {
+    for (number, page) in file.as_chunks::<SMALL>().0.iter().enumerate() {
         // The pages that continue another one do not begin with their number.
         if page[..8] == number.to_le_bytes() {
             let more = u32::from_le_bytes(page[12..16].try_into().expect("4 bytes")) as usize;

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use framehop::{CacheNative, FrameAddress, MayAllocateDuringUnwind, Unwinder as _, UnwinderNative};
+use framehop::{CacheNative, FrameAddress, UnwinderNative};
 
 use binaries::Binary;
 use samples::Samples;
@@ -52,8 +52,8 @@ struct Recorder {
     timers: Timers,
     samples: Samples,
     binaries: Vec<Binary>,
-    unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
-    cache: CacheNative<MayAllocateDuringUnwind>,
+    unwinder: UnwinderNative<Vec<u8>>,
+    cache: CacheNative,
     counts: BTreeMap<Stack, u64>,
 }
 

@@ -57,13 +57,16 @@ impl Keys {
             AlgorithmFamily::Ed => (EncodingKey::from_ed_der, DecodingKey::from_ed_der),
             AlgorithmFamily::Hmac => {
                 let path = settings.private_key.as_ref();
-                let secret = read_file(path.ok_or(JwtError::NoKey(settings.algorithm))?)?;
+                let path = path.ok_or(JwtError::NoKey(settings.algorithm))?;
+                let secret = read_file(path)?;
+                let empty = |_| unusable(settings, path)("the file is empty");
+
                 // etcd and earlier releases accept only tokens that are signed with all bytes of the file.
-                let signing = Some(EncodingKey::from_secret(&secret));
-                let mut verifying = vec![DecodingKey::from_secret(&secret)];
+                let signing = Some(EncodingKey::from_secret(&secret).map_err(empty)?);
+                let mut verifying = vec![DecodingKey::from_secret(&secret).map_err(empty)?];
                 let seen = text_file::secret(secret.clone()).unwrap_or_default().into_bytes();
-                if !seen.is_empty() && seen != secret {
-                    verifying.push(DecodingKey::from_secret(&seen));
+                if seen != secret {
+                    verifying.extend(DecodingKey::from_secret(&seen));
                 }
                 return Ok(Keys::Common { algorithm, signing, verifying });
             }

@@ -69,7 +69,7 @@ async fn measure(handle: &MemberHandle, data_dir: &DataDir) -> Result<Exchange> 
         sample.extend_from_slice(&part);
     }
     let (sample_bytes, compressed_sample_bytes) =
-        (sample.len() as u64, lz4_flex::compress(&sample).len() as u64);
+        (sample.len() as u64, lz4_flex::block::compress(&sample).len() as u64);
     Ok(Exchange {
         leader_bytes,
         sample_bytes,

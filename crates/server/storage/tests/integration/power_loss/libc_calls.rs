@@ -20,7 +20,7 @@
 
 #![allow(unsafe_code, reason = "C code calls these functions")]
 
-use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
+use std::ffi::{CStr, VaList, c_char, c_int, c_uint, c_void};
 
 use libc::{AT_FDCWD, c_long, mode_t, off_t, size_t, ssize_t};
 
@@ -36,16 +36,24 @@ unsafe fn path_bytes<'a>(path: *const c_char) -> &'a [u8] {
     unsafe { CStr::from_ptr(path) }.to_bytes()
 }
 
-#[unsafe(no_mangle)]
-unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+/// The last argument of `open`, which only a call that creates a file passes.
+unsafe fn mode_of(flags: c_int, mut rest: VaList<'_>) -> mode_t {
+    let creates = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+
     // SAFETY: see the module.
-    unsafe { openat(AT_FDCWD, path, flags, mode) }
+    if creates { unsafe { rest.next_arg() } } else { 0 }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, rest: ...) -> c_int {
     // SAFETY: see the module.
-    unsafe { openat(AT_FDCWD, path, flags, mode) }
+    unsafe { openat(AT_FDCWD, path, flags, mode_of(flags, rest)) }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn open64(path: *const c_char, flags: c_int, rest: ...) -> c_int {
+    // SAFETY: see the module.
+    unsafe { openat(AT_FDCWD, path, flags, mode_of(flags, rest)) }
 }
 
 #[unsafe(no_mangle)]
