@@ -15,6 +15,7 @@ static ALLOCATOR: CountingAllocator<Allocator> = CountingAllocator(Allocator);
 
 fn main() -> ExitCode {
     c_runtime::adapt_to_host();
+    c_runtime::allocator::shorten_purge_delay();
     conventions::signals::install_defaults();
     let (program, loaded) = match cli::from_process() {
         Outcome::Start(program, loaded) => (program, loaded),

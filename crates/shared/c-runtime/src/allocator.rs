@@ -11,7 +11,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mimalloc::MiMalloc;
+use mimalloc::{MiMalloc, sys};
 
 /// Only allocations of this size look for a release, so that the others cost nothing more.
 const CHECKED_BYTES_MIN: usize = 1 << 10;
@@ -34,6 +34,13 @@ unsafe extern "C" {
 
 /// mimalloc, with threads that follow [`release`].
 pub struct Allocator;
+
+/// Lets mimalloc keep freed memory for one second instead of four. It counts toward the limit.
+#[expect(unsafe_code, reason = "no crate wraps this function")]
+pub fn shorten_purge_delay() {
+    // SAFETY: the option exists, and mimalloc reads and writes it atomically.
+    unsafe { sys::mi_option_set_default(sys::mi_option_arena_purge_mult, 1) }
+}
 
 pub fn release() {
     RELEASES.fetch_add(1, Ordering::Relaxed);
@@ -84,13 +91,39 @@ unsafe impl GlobalAlloc for Allocator {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     // SAFETY: this is the signature in `mimalloc.h`, and any size is valid.
     #[expect(unsafe_code, reason = "no crate wraps this function")]
     unsafe extern "C" {
         safe fn mi_good_size(bytes: usize) -> usize;
     }
 
-    /// `.cargo/config.toml` says why.
+    #[test]
+    #[expect(unsafe_code, reason = "no crate wraps this function")]
+    fn freed_memory_is_kept_for_a_second() {
+        shorten_purge_delay();
+
+        let options = [sys::mi_option_purge_delay, sys::mi_option_arena_purge_mult];
+        // SAFETY: both options exist.
+        let factors = options.map(|option| unsafe { sys::mi_option_get(option) });
+        assert_eq!(factors, [1000, 1]);
+    }
+
+    /// A child inherits this setting.
+    #[test]
+    fn the_allocator_does_not_disable_huge_pages_for_the_process() {
+        let setting = |process: u32| {
+            let status = std::fs::read_to_string(format!("/proc/{process}/status"));
+            let status = status.expect("a status");
+            status.lines().find(|line| line.starts_with("THP_enabled")).map(str::to_owned)
+        };
+
+        release();
+        assert_eq!(setting(std::process::id()), setting(std::os::unix::process::parent_id()));
+    }
+
+    /// In a page of 4 MiB, one block that is in use would keep all the others from the kernel.
     #[test]
     fn a_large_block_has_a_page_of_its_own() {
         assert!(mi_good_size(260 << 10) <= 300 << 10, "it is rounded up to a class of sizes");
