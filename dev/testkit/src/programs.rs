@@ -69,7 +69,8 @@ fn release_directory(variable: &str) -> Option<PathBuf> {
 /// # Panics
 /// If it cannot be built.
 pub fn of_this_build(name: &str) -> PathBuf {
-    let profile = Path::new(env!("OUT_DIR")).ancestors().nth(3).expect("it is `build/NAME/out`");
+    let profile =
+        Path::new(env!("OUT_DIR")).ancestors().nth(4).expect("it is `build/NAME/HASH/out`");
 
     let is_set = |variable: &str| std::env::var_os(variable).is_some();
     if !is_set(ARE_BUILT) && !is_set(&format!("CARGO_BIN_EXE_{name}")) {

@@ -108,7 +108,7 @@ fn an_error_is_one_line_with_its_place() {
     let doubling = format!("k0: &k0 a\n{}", doubling.collect::<String>());
     for (bytes, expected) in [
         (&b"a: b\n# caf\xe9\n"[..], "line 2 is not UTF-8"),
-        (b"a: \"b\nc: d\n", "line 2, column 1: "),
+        (b"a: \"b\nc: d\n", "line 1, column 4: unclosed quote"),
         (b"a: b\nc: {{ d }}\n", "line 2: a key must be a name"),
         (b"<<: a", "line 1: << takes"),
         (b"a: &a [*a]", "line 1: the alias"),
