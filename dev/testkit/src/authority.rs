@@ -55,6 +55,8 @@ impl Authority {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut parameters = CertificateParams::new(hosts).expect("names");
         parameters.distinguished_name.push(DnType::CommonName, name);
+        // Python requires it.
+        parameters.use_authority_key_identifier_extension = true;
         change(&mut parameters);
         let certificate = parameters.signed_by(&key, &self.issuer).expect("signed");
         // As most tools do, one after the other.
