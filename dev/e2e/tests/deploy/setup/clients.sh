@@ -36,7 +36,18 @@ connect_all() { # the flags of `setup client`
 connect_all with-password --password
 connect_all with-certificate
 
-: The clients of Node and Java, and Python with the strict checks of its later versions.
+: The client of Java, and Python with its strict checks.
+java -XX:TieredStopAtLevel=1 -cp "$JAVA_CLIENT/target/dependency/*" "$programs/Main.java"
+has_written java
+"$PYTHON_CLIENT/venv/bin/python" "$programs/strict.py" | contains etcdserver
+
+: The client of Node, which cannot use TLS with an IP address.
+machines 4
+metastore setup cluster ~/named m1=db4.example.com
+on 4 metastore setup install ~/named/m1.member
+metastore setup client ~/named node --prefix /app/
+cd ~/named/clients/node || exit
+
 NODE_PATH=$NODE_CLIENT/node_modules node - <<'END'
 const { readFileSync } = require("node:fs");
 const { Etcd3 } = require("etcd3");
@@ -46,11 +57,8 @@ const credentials = {
   certChain: readFileSync("client.crt"),
   privateKey: readFileSync("client.key"),
 };
-const client = new Etcd3({ hosts: "https://10.0.0.1:2379", credentials });
+const client = new Etcd3({ hosts: "https://db4.example.com:2379", credentials });
 
 client.put("/app/node").value("node").then(() => client.close());
 END
 has_written node
-java -XX:TieredStopAtLevel=1 -cp "$JAVA_CLIENT/target/dependency/*" "$programs/Main.java"
-has_written java
-"$PYTHON_CLIENT/venv/bin/python" "$programs/strict.py" | contains etcdserver

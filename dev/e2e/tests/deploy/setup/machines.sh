@@ -17,7 +17,7 @@ CURRENT=1
 # shellcheck source=/dev/null
 . "$HERE/../packages/checks.sh"
 
-{ echo '127.0.0.1 localhost' && printf '10.0.0.%s db%s.example.com\n' 1 1 2 2 3 3; } >hosts
+{ echo '127.0.0.1 localhost' && printf '10.0.0.%s db%s.example.com\n' 1 1 2 2 3 3 4 4; } >hosts
 mount --bind hosts /etc/hosts
 
 ip link set lo up
