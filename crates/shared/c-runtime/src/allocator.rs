@@ -110,6 +110,31 @@ mod tests {
         assert_eq!(factors, [1000, 1]);
     }
 
+    #[test]
+    fn a_quiet_program_returns_what_it_has_freed() {
+        #[global_allocator]
+        static ALLOCATOR: Allocator = Allocator;
+
+        let block = || std::hint::black_box(vec![1_u8; 1 << 20]);
+        let resident_kib = || -> u64 {
+            let status = std::fs::read_to_string("/proc/self/status").expect("a status");
+            let line = status.lines().find(|line| line.starts_with("RssAnon")).expect("a line");
+            line.split_whitespace().nth(1).and_then(|it| it.parse().ok()).expect("a number")
+        };
+
+        shorten_purge_delay();
+        let blocks: Vec<_> = (0..24).map(|_| block()).collect();
+        let full_kib = resident_kib();
+        drop(blocks);
+
+        let is_returned = (0..200).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            drop(block());
+            resident_kib() + (12 << 10) < full_kib
+        });
+        assert!(is_returned, "{} of {full_kib} KiB are resident", resident_kib());
+    }
+
     /// A child inherits this setting.
     #[test]
     fn the_allocator_does_not_disable_huge_pages_for_the_process() {
@@ -119,7 +144,6 @@ mod tests {
             status.lines().find(|line| line.starts_with("THP_enabled")).map(str::to_owned)
         };
 
-        release();
         assert_eq!(setting(std::process::id()), setting(std::os::unix::process::parent_id()));
     }
 
