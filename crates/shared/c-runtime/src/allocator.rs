@@ -93,6 +93,9 @@ unsafe impl GlobalAlloc for Allocator {
 mod tests {
     use super::*;
 
+    #[global_allocator]
+    static ALLOCATOR: Allocator = Allocator;
+
     // SAFETY: this is the signature in `mimalloc.h`, and any size is valid.
     #[expect(unsafe_code, reason = "no crate wraps this function")]
     unsafe extern "C" {
@@ -112,9 +115,6 @@ mod tests {
 
     #[test]
     fn a_quiet_program_returns_what_it_has_freed() {
-        #[global_allocator]
-        static ALLOCATOR: Allocator = Allocator;
-
         let block = || std::hint::black_box(vec![1_u8; 1 << 20]);
         let resident_kib = || -> u64 {
             let status = std::fs::read_to_string("/proc/self/status").expect("a status");
