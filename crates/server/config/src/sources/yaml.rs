@@ -63,21 +63,16 @@ pub(crate) enum YamlError {
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Document, YamlError> {
     let mut text = decode(bytes)?;
-    let first = match Composer::new(&text).document() {
-        Ok(document) => return Ok(document),
-        Err(error) => error,
-    };
-    let mut place = missing_space(&first);
+    let mut document = Composer::new(&text).document();
+
     for _ in 0..ADDED_SPACES_MAX {
+        let place = document.as_ref().err().and_then(missing_space);
         let Some(offset) = place.filter(|offset| text.is_char_boundary(*offset)) else { break };
         text.insert(offset, ' ');
-        match Composer::new(&text).document() {
-            Ok(document) => return Ok(document),
-            Err(error) => place = missing_space(&error),
-        }
+        document = Composer::new(&text).document();
     }
-    // After a forgotten quote, the later errors would name a line that is right.
-    Err(first)
+
+    document.map_err(|error| forgotten_quote(&text, &error).unwrap_or(error))
 }
 
 /// UTF-8, or UTF-16 with a byte order mark, which PowerShell writes.
@@ -101,12 +96,24 @@ fn decode(bytes: &[u8]) -> Result<String, YamlError> {
 /// The offset at which the parser demands a space, and Go does not.
 fn missing_space(error: &YamlError) -> Option<usize> {
     let YamlError::Syntax(error) = error else { return None };
-    match error.kind() {
-        ErrorKind::CommentNotSeparated | ErrorKind::InvalidQuotedScalarIndent => {
-            error.marker().byte_offset()
-        }
-        _ => None,
-    }
+    error.marker().byte_offset().filter(|_| *error.kind() == ErrorKind::CommentNotSeparated)
+}
+
+/// A text that lacks its closing quote ends at the next quote, so `error` names a line that is
+/// right. The rules of YAML 1.2 stop at the first line that the text takes in.
+fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
+    use ErrorKind::{InvalidTrailingDoubleQuotedScalar, InvalidTrailingSingleQuotedScalar};
+
+    let YamlError::Syntax(error) = error else { return None };
+    let (InvalidTrailingDoubleQuotedScalar | InvalidTrailingSingleQuotedScalar) = error.kind()
+    else {
+        return None;
+    };
+
+    let strict = granit_parser::options! { strict_indentation: true };
+    let earlier = Parser::new_from_str_with_options(text, strict).find_map(Result::err)?;
+
+    (*earlier.kind() == ErrorKind::InvalidQuotedScalarIndent).then_some(YamlError::Syntax(earlier))
 }
 
 /// Builds nodes from the events of the parser, which limits their depth.
