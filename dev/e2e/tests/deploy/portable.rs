@@ -40,6 +40,18 @@ fn the_elf_headers_name_no_loader_and_no_library() {
 }
 
 #[test]
+fn debuggers_find_the_symbols_by_a_build_id() {
+    let (Some(native), Some(arm64)) = (released(), released_for_arm64()) else { return };
+
+    for release in [&native, &arm64] {
+        for program in PROGRAMS {
+            let headers = elf_headers(&release.join(program));
+            assert!(headers.contains("Build ID: "), "{headers}");
+        }
+    }
+}
+
+#[test]
 fn names_are_resolved_without_the_libraries_and_modules_of_the_host() {
     let Some(release) = released() else { return };
     if !rustix::process::geteuid().is_root() {
@@ -147,7 +159,8 @@ fn ctl(release: &Path, member: &Member, words: &str) -> Command {
 
 fn elf_headers(program: &Path) -> String {
     let mut readelf = bare(Path::new("readelf"), Path::new("."));
-    output(readelf.args(["--wide", "--file-header", "--program-headers", "--dynamic"]).arg(program))
+    readelf.args(["--wide", "--file-header", "--program-headers", "--dynamic", "--notes"]);
+    output(readelf.arg(program))
 }
 
 /// Runs a command that must succeed.
