@@ -170,3 +170,27 @@ pub(crate) fn say(line: &str) -> anyhow::Result<()> {
     }
     writeln!(std::io::stdout(), "{line}").context("write to standard output")
 }
+
+/// The script knows the dev profile by its directory, which a new cargo may rename.
+#[test]
+fn the_dev_profile_optimizes_the_libraries_of_the_server() {
+    let workspace = tempfile::tempdir().expect("make a directory");
+    let library = r#"const _: () = assert!(!cfg!(debug_assertions), "not optimized");"#;
+    let files = [
+        ("Cargo.toml", "[workspace]\nresolver = '3'\nmembers = ['crates/state']"),
+        ("crates/state/Cargo.toml", "[package]\nname = 'state'\nedition = '2024'"),
+        ("crates/state/src/lib.rs", library),
+    ];
+
+    std::fs::create_dir_all(workspace.path().join("crates/state/src")).expect("make a directory");
+    for (path, text) in files {
+        std::fs::write(workspace.path().join(path), text).expect("write a file");
+    }
+
+    let mut build = cargo(workspace.path());
+    build.args(["build", "--offline", "--target-dir=target"]);
+    compile_with(&mut build, &crate::root(), "rustc-optimize");
+    let built = build.output().expect("start cargo");
+
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+}
