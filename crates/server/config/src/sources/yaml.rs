@@ -100,20 +100,19 @@ fn missing_space(error: &YamlError) -> Option<usize> {
 }
 
 /// A text that lacks its closing quote ends at the next quote, so `error` names a line that is
-/// right. The rules of YAML 1.2 stop at the first line that the text takes in.
+/// right. If the file ends before that quote, the parser names the place where the text begins.
 fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
-    use ErrorKind::{InvalidTrailingDoubleQuotedScalar, InvalidTrailingSingleQuotedScalar};
-
     let YamlError::Syntax(error) = error else { return None };
-    let (InvalidTrailingDoubleQuotedScalar | InvalidTrailingSingleQuotedScalar) = error.kind()
-    else {
-        return None;
+    let quote = match error.kind() {
+        ErrorKind::InvalidTrailingDoubleQuotedScalar => '"',
+        ErrorKind::InvalidTrailingSingleQuotedScalar => '\'',
+        _ => return None,
     };
 
-    let strict = granit_parser::options! { strict_indentation: true };
-    let earlier = Parser::new_from_str_with_options(text, strict).find_map(Result::err)?;
+    let (before, _) = text.get(..error.marker().byte_offset()?)?.rsplit_once(quote)?;
+    let unclosed = Parser::new_from_str(before).find_map(Result::err)?;
 
-    (*earlier.kind() == ErrorKind::InvalidQuotedScalarIndent).then_some(YamlError::Syntax(earlier))
+    (unclosed.marker().line() < error.marker().line()).then_some(YamlError::Syntax(unclosed))
 }
 
 /// Builds nodes from the events of the parser, which limits their depth.

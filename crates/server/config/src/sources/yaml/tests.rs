@@ -109,8 +109,9 @@ fn an_error_is_one_line_with_its_place() {
     for (bytes, expected) in [
         (&b"a: b\n# caf\xe9\n"[..], "line 2 is not UTF-8"),
         (b"a: \"b\nc: d\n", "line 1, column 4: unclosed quote"),
-        (b"a: \"b\nc: d\ne: \"f\"\n", "line 2, column 1: invalid indentation in multiline quoted"),
-        (b"a: 'b\nc: d\ne: 'f'\n", "line 2, column 1: invalid indentation in multiline quoted"),
+        (b"a: \"b\nc: d\ne: \"f\"\n", "line 1, column 4: unclosed quote"),
+        (b"a: [\n  b\n]\nc: 'd\ne: 'f'\n", "line 4, column 4: unclosed quote"),
+        (b"a: 'b\nc'\nd: 'e'f\n", "line 3, column 7: invalid trailing content"),
         (b"a: b\nc: 'd'e\n", "line 2, column 7: invalid trailing content"),
         (b"a: 'b'#c\nd: 'e\n", "line 2, column 4: unclosed quote"),
         (b"a: b\nc: {{ d }}\n", "line 2: a key must be a name"),
