@@ -32,13 +32,21 @@ pub fn text() -> String {
     let output = shell.output();
     allow_children_to_trace(false);
     let mut stacks = match output {
-        Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
+        Ok(output) => String::from_utf8_lossy(&output.stdout).lines().map(demangled).collect(),
         Err(error) => format!("cannot start /bin/sh: {error}\n"),
     };
     if !stacks.contains("\n#0 ") {
         stacks += "no stacks: the member needs eu-stack of elfutils, and the system call ptrace\n";
     }
     stacks + &threads::text()
+}
+
+/// The line of a frame ends with its function. `eu-stack` decodes only the names of C++.
+fn demangled(line: &str) -> String {
+    match line.rsplit_once(' ') {
+        Some((frame, function)) => format!("{frame} {:#}\n", rustc_demangle::demangle(function)),
+        None => format!("{line}\n"),
+    }
 }
 
 /// Many systems let a process trace only its descendants, unless the traced one names its tracer.

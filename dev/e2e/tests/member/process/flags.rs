@@ -125,7 +125,7 @@ fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
             "eu-stack is missing (Debian: elfutils), or may not read stacks",
         );
     }
-    let expected = if has_stacks { "Core" } else { "no stacks: " };
+    let expected = if has_stacks { "::Core" } else { "no stacks: " };
     assert!(stacks.contains(expected), "{stacks}");
     assert_eq!(http1::get(member.client_port, "/livez").0, 200);
 }
