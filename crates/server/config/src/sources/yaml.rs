@@ -53,6 +53,8 @@ pub(crate) enum YamlError {
     Encoding { line: usize },
     #[error("line {}, column {}: {}", .0.marker().line(), .0.marker().col() + 1, .0.info())]
     Syntax(ScanError),
+    #[error("line {first}: the quoted text that begins here ends in line {last}, and more follows")]
+    Quote { first: usize, last: usize },
     #[error("line {line}: << takes keys with values, or a list of those")]
     Merge { line: usize },
     #[error("line {line}: a key must be a name; if this is a template, fill it in")]
@@ -99,8 +101,8 @@ fn missing_space(error: &YamlError) -> Option<usize> {
     error.marker().byte_offset().filter(|_| *error.kind() == ErrorKind::CommentNotSeparated)
 }
 
-/// A text that lacks its closing quote ends at the next quote, so `error` names a line that is
-/// right. If the file ends before that quote, the parser names the place where the text begins.
+/// A text that lacks its closing quote ends at the next quote, so the mistake may be at either end.
+/// If the file ends before that quote, the parser names the place where the text begins.
 fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
     let YamlError::Syntax(error) = error else { return None };
     let quote = match error.kind() {
@@ -110,9 +112,11 @@ fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
     };
 
     let (before, _) = text.get(..error.marker().byte_offset()?)?.rsplit_once(quote)?;
-    let unclosed = Parser::new_from_str(before).find_map(Result::err)?;
+    let unclosed = Composer::new(before).parser.find_map(Result::err)?;
 
-    (unclosed.marker().line() < error.marker().line()).then_some(YamlError::Syntax(unclosed))
+    let first = unclosed.marker().line();
+    let last = error.marker().line();
+    (first < last).then_some(YamlError::Quote { first, last })
 }
 
 /// Builds nodes from the events of the parser, which limits their depth.
