@@ -171,7 +171,7 @@ pub(crate) fn say(line: &str) -> anyhow::Result<()> {
     writeln!(std::io::stdout(), "{line}").context("write to standard output")
 }
 
-/// The script knows the dev profile by its directory, which a new cargo may rename.
+/// `rustc-optimize` recognizes the dev profile by its directory, which a new cargo may rename.
 #[test]
 fn the_dev_profile_optimizes_the_libraries_of_the_server() {
     let workspace = tempfile::tempdir().expect("make a directory");

@@ -102,7 +102,7 @@ fn missing_space(error: &YamlError) -> Option<usize> {
 }
 
 /// A text that lacks its closing quote ends at the next quote, so the mistake may be at either end.
-/// If the file ends before that quote, the parser names the place where the text begins.
+/// To find its first line, the file is parsed again up to that quote, which leaves it unclosed.
 fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
     let YamlError::Syntax(error) = error else { return None };
     let quote = match error.kind() {
