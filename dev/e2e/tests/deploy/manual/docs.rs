@@ -7,7 +7,7 @@
 //! | on the page | in the test |
 //! |---|---|
 //! | `make target` | `make -n target` checks that the target exists. CI runs `make test` and `make run` |
-//! | `cargo … -p crate`, `cargo xtask task` | a check that the crate and the task exist |
+//! | `cargo … -p crate`, `--path crate`, `xtask task` | a check that the crate or task exists |
 //! | `docker …`, `kubectl …` | a check that the file after `-f` exists |
 //! | `helm install …`, `helm upgrade …` | a rendering with the same values |
 //! | `metastore`, `metastorectl`, also in `bin` | the subject of this build |
@@ -99,6 +99,7 @@ fn a_wrong_command_or_output_is_found() {
         ("```sh\nfalse\ntrue\n```", 1),
         ("```sh\nmake coffee\n```", 1),
         ("```sh\ncargo test -p teapot\n```", 1),
+        ("```sh\ncargo install --path crates/teapot\n```", 1),
         ("```sh\ncargo xtask coffee\n```", 1),
         ("```sh\ndocker build -f deploy/Coffeefile .\n```", 1),
         ("```console\n$ etcdctl watch nothing --rev=9\n```\n```sh\nfalse\n```", 4),
@@ -321,6 +322,7 @@ previous=
 for word in "$@"; do
     case $previous in
         -p) test "$word" = xtask || test -d "$CHECKOUT"/crates/*/"$word" || test -d "$CHECKOUT/dev/$word" || exit 101 ;;
+        --path) test -f "$CHECKOUT/$word/Cargo.toml" || exit 101 ;;
         xtask) grep -q "\"$word\" =>" "$CHECKOUT/xtask/src/main.rs" || exit 101 ;;
     esac
     previous=$word
