@@ -160,6 +160,7 @@ errors! {
     HoldEnded = Unavailable, "etcdserver: the read was ended to free the old data that it kept";
     StorageFailed = Internal, "etcdserver: read from the storage engine failed";
     DefragmentFailed = Internal, "etcdserver: defragment failed, the disk may be full";
+    DefragmentDamaged = Internal, "etcdserver: defragment failed, a file of the storage engine is damaged";
 }
 
 impl EtcdError {

@@ -128,6 +128,12 @@ impl ClusterStore {
         let (reply, has_succeeded) = tokio::sync::oneshot::channel();
         self.member_for(request).send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
         let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
+
+        // The deletions are written, but the engine cannot merge them with a damaged file.
+        if self.member_for(request).has_damaged_engine() {
+            return Err(EtcdError::DefragmentDamaged);
+        }
+
         has_succeeded.then_some(()).ok_or(EtcdError::DefragmentFailed)
     }
 }

@@ -25,6 +25,11 @@ impl MemberInfo {
         self.status.is_fenced.load(Ordering::Acquire)
     }
 
+    /// Whether a read or a compaction has found damage in the files of the present engine.
+    pub fn has_damaged_engine(&self) -> bool {
+        self.status.engine_damage.borrow().is_some()
+    }
+
     /// Tells of each change of [`Tables::repairs`](state::view::Tables::repairs).
     pub fn recorded_repairs(&self) -> watch::Receiver<()> {
         self.status.recorded_repairs.subscribe()

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use metastore_proto::etcdserverpb::RangeRequest;
+use metastore_proto::etcdserverpb::{DefragmentRequest, RangeRequest};
 use testkit::{Member, ServeError, block_on};
 
 use crate::crash::damage::{copy_folder, files};
@@ -75,6 +75,11 @@ impl Original {
     }
 }
 
+fn largest_file(engine: &Path) -> PathBuf {
+    let size = |file: &PathBuf| fs::metadata(file).expect("a file").len();
+    files(engine, ".sst").into_iter().max_by_key(size).expect("there is one")
+}
+
 /// The total size of all values, or the first error.
 async fn read_all(client: &mut Client) -> Result<usize, tonic::Status> {
     let mut bytes = 0;
@@ -127,8 +132,7 @@ fn a_damaged_value_is_never_returned() {
     let original = Original::new(&CUT);
     let mut name = String::new();
     let (member, started, _folder) = original.start(|engine| {
-        let size = |file: &PathBuf| fs::metadata(file).expect("a file").len();
-        let file = files(engine, ".sst").into_iter().max_by_key(size).expect("there is one");
+        let file = largest_file(engine);
         name = file.file_name().expect("a name").to_string_lossy().into_owned();
         let mut bytes = fs::read(&file).expect("a file");
         bytes[200] ^= 0x04;
@@ -144,6 +148,29 @@ fn a_damaged_value_is_never_returned() {
         }
     };
     assert!(log.contains(&name), "{name} is damaged: {log}");
+}
+
+#[test]
+fn a_defragmentation_fails_once_the_member_has_found_a_damaged_value() {
+    let original = Original::new(&CUT);
+    let (member, started, _folder) = original.start(|engine| {
+        let file = largest_file(engine);
+        let mut bytes = fs::read(&file).expect("a file");
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 0x04;
+        fs::write(&file, bytes).expect("a file");
+    });
+    started.expect("a startup reads no value");
+
+    let status = block_on(async {
+        let mut client = Client::of(&member).await;
+        read_all(&mut client).await.expect_err("a damaged block");
+        member.process().wait_for_lines("found a damaged file", 1);
+
+        client.maintenance.defragment(DefragmentRequest {}).await.expect_err("it frees nothing")
+    });
+
+    assert!(status.message().ends_with("a file of the storage engine is damaged"), "{status}");
 }
 
 #[test]
