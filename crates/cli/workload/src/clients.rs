@@ -1,14 +1,15 @@
 //! The clients of a load, from the preparation to the cleanup.
 
-use std::sync::Arc;
+#[cfg(test)]
+mod tests;
 
-use metastore_proto::etcdserverpb as pb;
+use std::sync::Arc;
 
 use crate::keys::Keys;
 use crate::kubernetes::{self, WatchCaches};
 use crate::schedule::run_until;
-use crate::sender::Sender;
-use crate::{Answers, Connection, Error, Load, Method, Pace, Values, Workload};
+use crate::sender::{Sender, revoke};
+use crate::{Answers, Connection, Error, Load, Pace, Values, Workload};
 
 /// The clients of a load, ready to run.
 pub struct Clients<C: Connection> {
@@ -35,15 +36,14 @@ impl<C: Connection> Clients<C> {
         }
         let shared: Arc<[C]> = connections.into();
         let preparations = (0..load.clients).map(|client| {
-            let (load, keys, connections) = (load.clone(), keys.clone(), Arc::clone(&shared));
-            tokio::spawn(async move { Sender::new(&load, keys, connections, client).await })
+            let mut sender = Sender::new(load, keys.clone(), Arc::clone(&shared), client);
+            tokio::spawn(async move { (sender.prepare().await, sender) })
         });
         let (mut clients, mut failure) = (Clients { senders: Vec::new(), caches: None }, None);
         for preparation in preparations.collect::<Vec<_>>() {
-            match preparation.await.expect("a client does not panic") {
-                Ok(sender) => clients.senders.push(sender),
-                Err(error) => failure = failure.or(Some(error)),
-            }
+            let (prepared, sender) = preparation.await.expect("a client does not panic");
+            clients.senders.push(sender);
+            failure = failure.or(prepared.err());
         }
         if failure.is_none() && load.workload == Kubernetes {
             match kubernetes::watch(&load.prefix, connections).await {
@@ -78,8 +78,7 @@ impl<C: Connection> Clients<C> {
     pub async fn finish(self) -> Result<(), Error> {
         let leases: Vec<_> = self.senders.into_iter().filter_map(Sender::into_lease).collect();
         for (connection, id) in leases {
-            let revoke = pb::LeaseRevokeRequest { id };
-            connection.call::<_, pb::LeaseRevokeResponse>(Method::LeaseRevoke, revoke).await?;
+            revoke(&connection, id).await?;
         }
         Ok(())
     }

@@ -34,13 +34,8 @@ pub(crate) struct Sender<C: Connection> {
 }
 
 impl<C: Connection> Sender<C> {
-    pub(crate) async fn new(
-        load: &Load,
-        keys: Keys,
-        connections: Arc<[C]>,
-        client: usize,
-    ) -> Result<Sender<C>, Error> {
-        let mut sender = Sender {
+    pub(crate) fn new(load: &Load, keys: Keys, connections: Arc<[C]>, client: usize) -> Sender<C> {
+        Sender {
             connection: connections[client % connections.len()].clone(),
             client,
             load: load.clone(),
@@ -50,18 +45,23 @@ impl<C: Connection> Sender<C> {
             connections,
             watch_streams: Vec::new(),
             keep_alives: None,
-        };
-        match load.workload {
-            Workload::Watch => sender.watch_streams = sender.watch().await?,
-            Workload::KeepAlive => sender.keep_alive().await?,
+        }
+    }
+
+    /// Creates what its requests need. After a failure, it may still have a lease to revoke.
+    pub(crate) async fn prepare(&mut self) -> Result<(), Error> {
+        match self.load.workload {
+            Workload::Watch => self.watch_streams = self.watch().await?,
+            Workload::KeepAlive => self.keep_alive().await?,
             Workload::Kubernetes => {
-                let lease = *sender.lease.insert(grant(&sender.connection, load).await?);
-                let objects = Objects::create(&sender.connection, &sender.keys, client, lease);
-                sender.objects = Some(objects.await?);
+                let lease = *self.lease.insert(grant(&self.connection, &self.load).await?);
+                let objects = Objects::create(&self.connection, &self.keys, self.client, lease);
+                self.objects = Some(objects.await?);
             }
             _ => {}
         }
-        Ok(sender)
+
+        Ok(())
     }
 
     pub(crate) fn into_lease(self) -> Option<(C, i64)> {
@@ -109,7 +109,12 @@ impl<C: Connection> Sender<C> {
             }
             // After an error the lease may have expired, and so may the token of the user.
             None => {
-                let id = *self.lease.insert(grant(&self.connection, &self.load).await?);
+                let id = grant(&self.connection, &self.load).await?;
+                if let Some(earlier) = self.lease.replace(id) {
+                    // This fails if it has expired.
+                    let _ = revoke(&self.connection, earlier).await;
+                }
+
                 let first = pb::LeaseKeepAliveRequest { id };
                 self.connection.open(Method::LeaseKeepAlive, first, false).await?
             }
@@ -176,6 +181,11 @@ impl<C: Connection> Client for Sender<C> {
 async fn grant(connection: &impl Connection, load: &Load) -> Result<i64, Error> {
     let granted: pb::LeaseGrantResponse = connection.call(Method::LeaseGrant, load.grant()).await?;
     Ok(granted.id)
+}
+
+pub(crate) async fn revoke(connection: &impl Connection, id: i64) -> Result<(), Error> {
+    let request = pb::LeaseRevokeRequest { id };
+    connection.call::<_, pb::LeaseRevokeResponse>(Method::LeaseRevoke, request).await.map(drop)
 }
 
 /// Reads all responses of a call with one request.
