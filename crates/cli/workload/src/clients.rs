@@ -5,10 +5,12 @@ mod tests;
 
 use std::sync::Arc;
 
+use tokio::task::JoinSet;
+
 use crate::keys::Keys;
 use crate::kubernetes::{self, WatchCaches};
 use crate::schedule::run_until;
-use crate::sender::{Sender, revoke};
+use crate::sender::Sender;
 use crate::{Answers, Connection, Error, Load, Pace, Values, Workload};
 
 /// The clients of a load, ready to run.
@@ -74,12 +76,11 @@ impl<C: Connection> Clients<C> {
     /// Revokes the leases that the clients have kept. The keys stay.
     ///
     /// # Errors
-    /// A request has failed.
+    /// A request has failed. The other leases are still revoked.
     pub async fn finish(self) -> Result<(), Error> {
-        let leases: Vec<_> = self.senders.into_iter().filter_map(Sender::into_lease).collect();
-        for (connection, id) in leases {
-            revoke(&connection, id).await?;
-        }
-        Ok(())
+        // One after the other, they could take longer than an interrupted command waits.
+        let revocations: JoinSet<_> = self.senders.into_iter().map(Sender::finish).collect();
+
+        revocations.join_all().await.into_iter().collect()
     }
 }

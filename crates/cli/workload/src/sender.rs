@@ -64,8 +64,14 @@ impl<C: Connection> Sender<C> {
         Ok(())
     }
 
-    pub(crate) fn into_lease(self) -> Option<(C, i64)> {
-        self.lease.map(|lease| (self.connection, lease))
+    /// Closes its streams at once, and returns the revocation of its lease.
+    pub(crate) fn finish(self) -> impl Future<Output = Result<(), Error>> + Send {
+        let Sender { connection, lease, .. } = self;
+
+        async move {
+            let Some(id) = lease else { return Ok(()) };
+            revoke(&connection, id).await
+        }
     }
 
     /// A watcher of the key that only this client writes.
@@ -183,7 +189,7 @@ async fn grant(connection: &impl Connection, load: &Load) -> Result<i64, Error> 
     Ok(granted.id)
 }
 
-pub(crate) async fn revoke(connection: &impl Connection, id: i64) -> Result<(), Error> {
+async fn revoke(connection: &impl Connection, id: i64) -> Result<(), Error> {
     let request = pb::LeaseRevokeRequest { id };
     connection.call::<_, pb::LeaseRevokeResponse>(Method::LeaseRevoke, request).await.map(drop)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
+use tokio::sync::Barrier;
 
 use super::*;
 use crate::{End, Method, Stream, Watchers, Wire};
@@ -16,6 +17,8 @@ struct Server {
     leases: Arc<Mutex<Vec<bool>>>,
     /// A stream of keep-alives ends after this many responses.
     renewals: usize,
+    /// A revocation waits here for the others.
+    revocations: Option<Arc<Barrier>>,
 }
 
 struct Renewals(usize);
@@ -36,8 +39,8 @@ impl Server {
             }
             Method::LeaseRevoke => {
                 let pb::LeaseRevokeRequest { id } = convert(request);
-                leases[usize::try_from(id).expect("an index")] = false;
-                Ok(R::default())
+                let exists = &mut leases[usize::try_from(id).expect("an index")];
+                std::mem::take(exists).then(R::default).ok_or_else(|| Error::new("not found"))
             }
             _ => Err(Error::new("rejected")),
         }
@@ -53,6 +56,10 @@ impl Connection for Server {
     type Watchers = Renewals;
 
     async fn call<M: Wire, R: Wire>(&self, method: Method, request: M) -> Result<R, Error> {
+        if let Some(barrier) = self.revocations.as_ref().filter(|_| method == Method::LeaseRevoke) {
+            barrier.wait().await;
+        }
+
         self.respond(method, &request)
     }
 
@@ -124,5 +131,29 @@ async fn a_lease_that_is_replaced_after_an_error_is_revoked() {
     clients.finish().await.expect("the last lease exists");
 
     assert_eq!(answers.errors.len(), 2);
+    assert_eq!(server.leases(), [false; 3]);
+}
+
+#[tokio::test]
+async fn a_revocation_that_fails_does_not_keep_the_other_leases() {
+    let server = Server { renewals: 1, ..Server::default() };
+    let clients = prepare(&server, Workload::KeepAlive, 3).await.expect("one renewal each");
+    server.leases.lock().expect("no panic")[0] = false;
+
+    let error = clients.finish().await.expect_err("the first lease is gone");
+
+    assert_eq!(error.to_string(), "not found");
+    assert_eq!(server.leases(), [false; 3]);
+}
+
+#[tokio::test]
+async fn no_revocation_waits_for_the_response_to_another() {
+    let revocations = Some(Arc::new(Barrier::new(3)));
+    let server = Server { renewals: 1, revocations, ..Server::default() };
+    let clients = prepare(&server, Workload::KeepAlive, 3).await.expect("one renewal each");
+
+    let finished = tokio::time::timeout(Duration::from_secs(60), clients.finish()).await;
+
+    finished.expect("all are sent before the first response").expect("the leases exist");
     assert_eq!(server.leases(), [false; 3]);
 }
