@@ -53,7 +53,10 @@ pub(crate) enum YamlError {
     Encoding { line: usize },
     #[error("line {}, column {}: {}", .0.marker().line(), .0.marker().col() + 1, .0.info())]
     Syntax(ScanError),
-    #[error("line {first}: the quoted text that begins here ends in line {last}, and more follows")]
+    #[error(
+        "line {first}: the quoted text that begins here ends in line {last}, before unexpected \
+         text; is a closing quote missing?"
+    )]
     Quote { first: usize, last: usize },
     #[error("line {line}: << takes keys with values, or a list of those")]
     Merge { line: usize },
