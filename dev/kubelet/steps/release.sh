@@ -44,6 +44,8 @@ install_older_release() {
     for library in $(ldd "$older/metastore" | grep -o '/[^ ]*' || true); do
         install -D "$library" "image$library"
     done
+    # Without this cache, the loader searches only the default directories.
+    install -D /etc/ld.so.cache image/etc/ld.so.cache
     "$CHECKOUT/dev/kubelet/cluster/import-image" "metastore:$STORY" image '{"Env": ["PATH=/usr/local/bin"]}'
     CHART=$older/deploy/helm install_and_write 3 --set "image=metastore:$STORY"
 }
