@@ -17,6 +17,7 @@ mod binaries;
 mod conformance;
 mod console;
 mod escapes;
+mod interrupted_bench;
 mod keyspaces;
 mod member;
 mod member_names;

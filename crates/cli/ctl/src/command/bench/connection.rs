@@ -80,6 +80,8 @@ impl Connection for ClusterConnection {
     async fn watch(&self, watchers: Vec<WatchCreateRequest>) -> Result<ClusterWatchers, Error> {
         let mut all = SelectAll::new();
         for WatchCreateRequest { key, range_end, prev_kv, .. } in watchers {
+            self.check_interruption().await?;
+
             let watch = match range_end.is_empty() {
                 true => Watch::key(key),
                 false => Watch::range(KeyRange::between(key, range_end)),
