@@ -78,7 +78,7 @@ impl<C: Connection> Clients<C> {
     /// # Errors
     /// A request has failed. The other leases are still revoked.
     pub async fn finish(self) -> Result<(), Error> {
-        // One after the other, they could take longer than an interrupted command waits.
+        // Sequential revocations could take longer than an interrupted command waits.
         let revocations: JoinSet<_> = self.senders.into_iter().map(Sender::finish).collect();
 
         revocations.join_all().await.into_iter().collect()

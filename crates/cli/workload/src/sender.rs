@@ -64,7 +64,7 @@ impl<C: Connection> Sender<C> {
         Ok(())
     }
 
-    /// Closes its streams at once, and returns the revocation of its lease.
+    /// Closes its streams at once, and returns a future that revokes its lease.
     pub(crate) fn finish(self) -> impl Future<Output = Result<(), Error>> + Send {
         let Sender { connection, lease, .. } = self;
 
