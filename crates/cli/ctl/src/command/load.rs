@@ -82,7 +82,7 @@ impl<'a> Run<'a> {
         &self,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        // Writes have a time limit, but streams have none.
+        // Each request has a time limit, but several may follow each other.
         let overdue = async {
             self.interruption.clone().arrival().await;
             sleep(self.context.options.command_timeout.saturating_add(END_MARGIN)).await;

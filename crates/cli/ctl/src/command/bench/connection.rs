@@ -1,7 +1,7 @@
 //! The Rust client as the connection of a workload.
 
-use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream, SelectAll};
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use http::uri::PathAndQuery;
 use metastore_client::{BatchPut, Client, KeyRange, Put, Rpc, Watch, Watcher};
 use metastore_proto::etcdserverpb::{PutRequest, WatchCreateRequest};
@@ -17,7 +17,7 @@ use crate::command::load::Interruption;
 #[derive(Clone)]
 pub(super) struct ClusterConnection {
     pub(super) client: Client,
-    /// After it, calls fail, except those that revoke leases. That ends a preparation too.
+    /// After it, streams and new calls fail, except revocations. That ends a preparation too.
     pub(super) interruption: Interruption,
 }
 
@@ -25,21 +25,34 @@ pub(super) struct ClusterStream<M, R> {
     /// `None` after the last request.
     requests: Option<UnboundedSender<M>>,
     responses: Streaming<R>,
+    interruption: Interruption,
 }
 
 /// The numbers of events of watchers, which resume at another member.
-pub(super) struct ClusterWatchers(SelectAll<BoxStream<'static, Result<usize, Error>>>);
+pub(super) struct ClusterWatchers {
+    events: SelectAll<BoxStream<'static, Result<usize, Error>>>,
+    interruption: Interruption,
+}
 
-impl ClusterConnection {
-    async fn check_interruption(&self) -> Result<(), Error> {
-        if !self.interruption.has_arrived() {
-            return Ok(());
-        }
-
-        // Otherwise a client would repeat its call forever, on the thread that must stop the run.
-        tokio::task::yield_now().await;
-        Err(Error::new("interrupted"))
+impl Interruption {
+    async fn check(&self) -> Result<(), Error> {
+        if self.has_arrived() { interrupted().await } else { Ok(()) }
     }
+
+    /// Ends a wait for a stream, which has no time limit. A write must get its response instead.
+    async fn abort<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            () = self.clone().arrival() => interrupted().await,
+            result = wait => result,
+        }
+    }
+}
+
+async fn interrupted<T>() -> Result<T, Error> {
+    // Otherwise a client would repeat its call forever, on the thread that must stop the run.
+    tokio::task::yield_now().await;
+    Err(Error::new("interrupted"))
 }
 
 impl Connection for ClusterConnection {
@@ -48,7 +61,7 @@ impl Connection for ClusterConnection {
 
     async fn call<M: Wire, R: Wire>(&self, method: Method, request: M) -> Result<R, Error> {
         if method != Method::LeaseRevoke {
-            self.check_interruption().await?;
+            self.interruption.check().await?;
         }
 
         let path = || PathAndQuery::from_static(method.path());
@@ -72,16 +85,17 @@ impl Connection for ClusterConnection {
             let request = request.map(|first| stream::iter([first]).chain(rest));
             let mut grpc = ready(channel).await?;
             let responses = grpc.streaming(request, path(), ProstCodec::default()).await?;
-            Ok(responses.map(|responses| ClusterStream { requests, responses }))
+            Ok(responses.map(|responses| (requests, responses)))
         };
-        self.client.call(Rpc::of(method), first, open).await.map_err(Error::new)
+
+        let opening = self.client.call(Rpc::of(method), first, open).map_err(Error::new);
+        let (requests, responses) = self.interruption.abort(opening).await?;
+        Ok(ClusterStream { requests, responses, interruption: self.interruption.clone() })
     }
 
     async fn watch(&self, watchers: Vec<WatchCreateRequest>) -> Result<ClusterWatchers, Error> {
         let mut all = SelectAll::new();
         for WatchCreateRequest { key, range_end, prev_kv, .. } in watchers {
-            self.check_interruption().await?;
-
             let watch = match range_end.is_empty() {
                 true => Watch::key(key),
                 false => Watch::range(KeyRange::between(key, range_end)),
@@ -91,15 +105,15 @@ impl Connection for ClusterConnection {
                 let events = watcher.next().await;
                 Some((events.map(|events| events.len()).map_err(Error::new), watcher))
             };
-            all.push(
-                stream::unfold(self.client.watch(watch).await.map_err(Error::new)?, next).boxed(),
-            );
+
+            let opening = self.client.watch(watch).map_err(Error::new);
+            all.push(stream::unfold(self.interruption.abort(opening).await?, next).boxed());
         }
-        Ok(ClusterWatchers(all))
+        Ok(ClusterWatchers { events: all, interruption: self.interruption.clone() })
     }
 
     async fn put_all(&self, puts: Vec<PutRequest>) -> Result<(), Error> {
-        self.check_interruption().await?;
+        self.interruption.check().await?;
 
         let batch = BatchPut::new(puts.into_iter().map(|put| Put::new(put.key, put.value)));
         self.client.batch_put(batch.atomic()).await.map(drop).map_err(Error::new)
@@ -115,15 +129,20 @@ impl<M: Wire, R: Wire> Stream<M, R> for ClusterStream<M, R> {
     }
 
     async fn next(&mut self) -> Result<Option<R>, Error> {
-        let interrupted =
+        let broken =
             |status: Status| metastore_client::Error::Interrupted { source: status.into() };
-        self.responses.message().await.map_err(|status| Error::new(interrupted(status)))
+
+        let response = self.responses.message().map_err(|status| Error::new(broken(status)));
+        self.interruption.abort(response).await
     }
 }
 
 impl Watchers for ClusterWatchers {
     async fn events(&mut self) -> Result<usize, Error> {
-        self.0.next().await.expect("there is a watcher, and its stream has no end")
+        let next = self.events.next();
+        let events = async { next.await.expect("there is a watcher, and its stream has no end") };
+
+        self.interruption.abort(events).await
     }
 }
 
