@@ -98,6 +98,8 @@ fn start(
             for (relay, from, to) in [(requests, &client, &server), (responses, &server, &client)] {
                 let from = from.try_clone().expect("a socket");
                 let to = to.try_clone().expect("a socket");
+                to.set_nodelay(true).expect("a socket");
+
                 let sender = sender.clone();
                 std::thread::spawn(move || relay(from, to, &sender));
             }
@@ -134,20 +136,27 @@ fn it_opens_no_further_watchers_and_revokes_its_lease() {
     assert_eq!(member.run("lease list"), "found 0 leases\n");
 }
 
+fn assert_revokes_despite_a_stalled_stream(workload: &str) {
+    let member = Member::each().next().expect("MetaStore");
+    let arguments = format!("{workload} --rate=100");
+    let (mut bench, frames) = start(&member, &arguments, pass_on, stall_streams);
+
+    let held = frames.recv_timeout(PATIENCE).expect("a stream stalls");
+    assert!(member.run("lease list").starts_with("found 1 leases"));
+
+    interrupt(&bench);
+    drop((held, frames));
+
+    assert_eq!(bench.wait().and_then(|status| status.code()), Some(5));
+    assert_eq!(member.run("lease list"), "found 0 leases\n");
+}
+
 #[test]
-fn it_does_not_wait_for_a_stalled_stream_and_revokes_its_lease() {
-    for workload in ["keep-alive", "kubernetes"] {
-        let member = Member::each().next().expect("MetaStore");
-        let arguments = format!("{workload} --rate=100");
-        let (mut bench, frames) = start(&member, &arguments, pass_on, stall_streams);
+fn it_revokes_its_lease_although_a_keep_alive_gets_no_response() {
+    assert_revokes_despite_a_stalled_stream("keep-alive");
+}
 
-        let held = frames.recv_timeout(PATIENCE).expect("a stream stalls");
-        assert!(member.run("lease list").starts_with("found 1 leases"), "{workload}");
-
-        interrupt(&bench);
-        drop((held, frames));
-
-        assert_eq!(bench.wait().and_then(|status| status.code()), Some(5), "{workload}");
-        assert_eq!(member.run("lease list"), "found 0 leases\n", "{workload}");
-    }
+#[test]
+fn it_revokes_its_lease_although_a_watcher_lacks_events() {
+    assert_revokes_despite_a_stalled_stream("kubernetes");
 }
