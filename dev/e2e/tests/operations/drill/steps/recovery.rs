@@ -34,6 +34,9 @@ pub(super) fn recover(drill: &mut Drill) {
         drill.create_tenant();
     }
     drill.check();
+
+    // An interrupted recovery may have removed a survivor too.
+    let survivors = drill.members();
     let renewed = drill.execute(drill.ctl(&survivors, &format!("lease keep-alive --once {lease}")));
     assert!(!text(&renewed).contains("TTL(3600)"), "a lease from before the recovery was renewed");
     for number in lost {
