@@ -85,7 +85,7 @@ pub struct Totals {
     pub removed_versions: u64,
     /// Written versions and rows. A large one counts as several.
     pub written_changes: u64,
-    /// The removed versions, counted in the same way.
+    /// The removed versions and the data of deleted tenants, counted in the same way.
     pub removed_changes: u64,
 }
 

@@ -239,7 +239,7 @@ impl Tenants {
     ) -> Result<SweepProgress, EngineError> {
         // The readers of a deleted tenant get their own view with the next publish.
         if let Some(removal) = self.removals.front_mut().filter(|_| self.deleted.is_empty()) {
-            match removal.step(&*engine.view())? {
+            match removal.step(&*engine.view(), totals)? {
                 Some(write) => writes.push(write),
                 None => drop(self.removals.pop_front()),
             }

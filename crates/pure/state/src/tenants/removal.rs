@@ -7,7 +7,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::engine::{EngineError, EngineView, Forgotten, StoredChange, Write};
-use crate::limits::SWEEP_VERSIONS_PER_SLICE;
+use crate::keyspace::Totals;
+use crate::limits::{SWEEP_VERSIONS_PER_SLICE, counted_changes};
 use crate::schema::Table;
 use crate::types::{KeyspaceId, Version};
 
@@ -29,7 +30,11 @@ impl Removal {
     }
 
     /// The write of the next step; `None` if nothing is left.
-    pub(super) fn step(&mut self, engine: &dyn EngineView) -> Result<Option<Write>, EngineError> {
+    pub(super) fn step(
+        &mut self,
+        engine: &dyn EngineView,
+        totals: &mut Totals,
+    ) -> Result<Option<Write>, EngineError> {
         let view = engine.keyspace(self.id);
         let (mut writes, mut bytes) = (Vec::new(), 0);
         let next = |count, bytes| match count < SWEEP_VERSIONS_PER_SLICE && bytes < STEP_BYTES_MAX {
@@ -41,6 +46,7 @@ impl Removal {
             Version::MAX,
             &mut |StoredChange { record, .. }| {
                 writes.push(Write::Forget(Forgotten::of(record)));
+                totals.removed_changes += counted_changes(record.wire_bytes());
                 (self.next_version, bytes) =
                     (record.version().next(), bytes + record.bytes().len() as u64);
                 next(writes.len(), bytes)
@@ -50,6 +56,7 @@ impl Removal {
             view.scan(table, &self.next_key.clone(), &mut |key, row| {
                 (self.next_key, bytes) = (Bytes::copy_from_slice(key), bytes + row.len() as u64);
                 writes.push(Write::Delete(table, self.next_key.clone()));
+                totals.removed_changes += counted_changes(row.len() as u64);
                 next(writes.len(), bytes)
             })?;
             if writes.is_empty() {
