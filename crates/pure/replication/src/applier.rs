@@ -66,8 +66,8 @@ pub trait ApplierOutputs {
     /// history.
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput);
 
-    /// A part of a long turn has ended. Its outputs need not wait for the others. If the next entry
-    /// is a large deletion, it has `next_changes`.
+    /// A part of a backlog has ended. Its outputs need not wait for the rest of the turn. If the
+    /// next entry is a large deletion, it has `next_changes`.
     fn flush(&mut self, _state: &State, _next_changes: u64) {}
 }
 
@@ -106,7 +106,8 @@ pub struct Applier {
     epoch: Term,
     garbage: Garbage,
     pace: Pace,
-    /// Otherwise the holds of the streams last their full time, however far the sweep is behind.
+    /// Otherwise the holds of the streams last their full time, however far the sweep is behind,
+    /// and each turn begins a new part.
     is_memory_short: bool,
     /// The keyspaces whose hub may keep history for its streams.
     held: BTreeSet<KeyspaceId>,
@@ -262,6 +263,11 @@ impl Applier {
         }
         self.end_part(now, &mut turn, outputs)?;
         self.end_turn(now, turn.applied, outputs);
+
+        // A backlog comes in small turns when memory is short, so a part then spans several.
+        if !self.is_memory_short {
+            self.pace.begin_part(&self.state);
+        }
         Ok(())
     }
 
@@ -273,10 +279,11 @@ impl Applier {
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
         let deletion_changes = self.pace.prepays(&self.state, &entry);
-        if deletion_changes.is_some() || self.pace.is_turn_full(&self.state) {
+        if deletion_changes.is_some() || self.pace.is_part_full(&self.state) {
             self.end_part(now, turn, outputs)?;
             drop(self.state.take_unused_trees());
             outputs.flush(&self.state, deletion_changes.unwrap_or(0));
+            self.pace.begin_part(&self.state);
         }
 
         turn.applied = Some(entry.index);

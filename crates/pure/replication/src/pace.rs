@@ -25,13 +25,16 @@ const TURNS_BEHIND_MAX: u64 = 4;
 pub(crate) struct Pace {
     /// [`Totals::written_changes`](state::Totals) at the last publish.
     published_changes: u64,
+    /// The same at the beginning of the current part.
+    part_start_changes: u64,
     /// The changes that the sweep has yet to remove for what was applied while there was garbage.
     owed_changes: u64,
 }
 
 impl Pace {
     pub(crate) fn new(state: &State) -> Pace {
-        Pace { published_changes: state.totals().written_changes, owed_changes: 0 }
+        let written = state.totals().written_changes;
+        Pace { published_changes: written, part_start_changes: written, owed_changes: 0 }
     }
 
     /// The changes of `entry` if it deletes more than a turn holds. Then the applier publishes and
@@ -46,9 +49,13 @@ impl Pace {
         is_large.then_some(count)
     }
 
-    /// Whether to publish before the next entry.
-    pub(crate) fn is_turn_full(&self, state: &State) -> bool {
-        state.totals().written_changes - self.published_changes >= state.bounds().turn_changes
+    /// Whether to publish and to free memory before the next entry.
+    pub(crate) fn is_part_full(&self, state: &State) -> bool {
+        state.totals().written_changes - self.part_start_changes >= state.bounds().turn_changes
+    }
+
+    pub(crate) fn begin_part(&mut self, state: &State) {
+        self.part_start_changes = state.totals().written_changes;
     }
 
     pub(crate) fn published(&mut self, state: &State) {

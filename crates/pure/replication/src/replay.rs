@@ -38,7 +38,7 @@ impl ReplayedState {
         }
 
         self.state.apply_entry(entry)?;
-        if self.pace.is_turn_full(&self.state) {
+        if self.pace.is_part_full(&self.state) {
             self.publish_and_sweep()?;
         }
         Ok(())

@@ -28,6 +28,7 @@ use crate::peer::PeerMessage;
 mod alarms;
 mod leases;
 mod membership;
+mod parts;
 mod tenants;
 
 const ME: MemberId = MemberId(1);
@@ -45,6 +46,8 @@ struct RecordedOutputs {
     queue_has_room: bool,
     changes: Vec<(RequestId, MembershipChange)>,
     sent: Vec<(MemberId, ToApplier)>,
+    /// The revision at the end of each part.
+    flushed: Vec<i64>,
 }
 
 impl RecordedOutputs {
@@ -108,6 +111,10 @@ impl ApplierOutputs for RecordedOutputs {
         assert!(matches!(input, StreamInput::Lagged { .. }), "{input:?}");
         self.note("lagging".to_owned());
     }
+
+    fn flush(&mut self, state: &State, _: u64) {
+        self.flushed.push(state.revision().0);
+    }
 }
 
 struct World {
@@ -134,6 +141,7 @@ impl World {
             queue_has_room: true,
             changes: Vec::new(),
             sent: Vec::new(),
+            flushed: Vec::new(),
         };
         let applier = Applier::new(state, ME, RequestIds::new(ME, 0), 1);
         World { applier, outputs, inbox: VecDeque::new(), index: 0, now: 0 }
