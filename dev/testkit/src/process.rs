@@ -254,8 +254,22 @@ impl Running {
     /// # Errors
     /// If the process does not exist any more.
     pub fn resident_bytes(&self) -> io::Result<u64> {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// The most memory that the process has had, without the pages of its program, which the kernel
+    /// can take back.
+    ///
+    /// # Errors
+    /// If the process does not exist any more.
+    pub fn peak_bytes(&self) -> io::Result<u64> {
+        let file_bytes = self.status_bytes("RssFile:")?;
+        Ok(self.status_bytes("VmHWM:")?.saturating_sub(file_bytes))
+    }
+
+    fn status_bytes(&self, name: &str) -> io::Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let line = status.lines().find_map(|line| line.strip_prefix(name));
         let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
         // A process that has ended has no such line until its parent has waited for it.
         kibibytes.map(|count| count * 1024).ok_or_else(|| io::ErrorKind::NotFound.into())

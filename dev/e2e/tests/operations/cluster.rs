@@ -25,6 +25,7 @@
 //! | [`startups`] | missing mounts, forced survivors, and directories that are replaced |
 //! | [`upgrade`] | members of an older release |
 //! | [`disks`] | full, slow and damaged disks |
+//! | [`slow_snapshots`] | snapshots that take long, while the data in a small memory is replaced |
 //! | [`no_room`] | members whose old data is in the way of catching up |
 //! | [`soak`] | all that leave the data alone, for minutes or hours: `cargo xtask soak` |
 //! | [`backups`] | killed leaders, while the backups must miss nothing |
@@ -68,6 +69,7 @@ mod regions;
 pub(crate) mod repair_reports;
 mod resize;
 mod sites;
+mod slow_snapshots;
 mod soak;
 mod startups;
 mod upgrade;

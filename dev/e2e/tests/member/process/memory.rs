@@ -46,7 +46,7 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
     }
     let refusals: usize = writers.join_all().await.into_iter().sum();
     assert!(refusals > 0 && refusals < WRITERS * PUTS, "{refusals}");
-    let peak = peak_bytes(member.process().id());
+    let peak = member.process().peak_bytes().expect("it runs");
     assert!(peak < LIMIT_BYTES, "{peak} bytes");
 
     member.wait_for_line("the data fills the memory");
@@ -68,15 +68,4 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
     while kv.put(put("after", &"x".repeat(VALUE_BYTES))).await.is_err() {
         assert!(freed.elapsed() < PATIENCE, "there is no room");
     }
-}
-
-/// The most memory that the process has had, without the pages of its program, which the kernel can take back.
-pub(super) fn peak_bytes(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
-    let bytes = |name: &str| -> u64 {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("it is there");
-        let kib = line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number");
-        kib * 1024
-    };
-    bytes("VmHWM:") - bytes("RssFile:")
 }

@@ -120,7 +120,7 @@ async fn a_backup_may_be_larger_than_the_memory_of_its_member() {
     let member =
         back_up(&s3, MEBIBYTES, &["--engine=rocksdb", "--max-memory-bytes=201326592"]).await;
     assert!(member.wait_for_line(FULL).contains("wrote"), "{}", member.log());
-    let peak_bytes = super::memory::peak_bytes(member.process().id());
+    let peak_bytes = member.process().peak_bytes().expect("it runs");
     assert!(peak_bytes < 192 << 20, "{peak_bytes}");
 
     drop(member);
