@@ -66,8 +66,8 @@ pub trait ApplierOutputs {
     /// history.
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput);
 
-    /// A part of a backlog has ended. Its outputs need not wait for the rest of the turn. If the
-    /// next entry is a large deletion, it has `next_changes`.
+    /// Many changes were applied, or a large deletion of `next_changes` follows. The shell may free
+    /// memory now, and the outputs so far need not wait for the rest of the turn.
     fn flush(&mut self, _state: &State, _next_changes: u64) {}
 }
 
@@ -106,8 +106,8 @@ pub struct Applier {
     epoch: Term,
     garbage: Garbage,
     pace: Pace,
-    /// Otherwise the holds of the streams last their full time, however far the sweep is behind,
-    /// and each turn begins a new part.
+    /// If it is false, each turn begins a new part, and the holds of the streams last their full
+    /// time, however far the sweep is behind.
     is_memory_short: bool,
     /// The keyspaces whose hub may keep history for its streams.
     held: BTreeSet<KeyspaceId>,

@@ -87,6 +87,8 @@ pub struct Totals {
     pub written_changes: u64,
     /// The removed versions and the data of deleted tenants, counted in the same way.
     pub removed_changes: u64,
+    /// Their size.
+    pub removed_bytes: u64,
 }
 
 impl Totals {
@@ -97,6 +99,13 @@ impl Totals {
         self.removed_versions += other.removed_versions;
         self.written_changes += other.written_changes;
         self.removed_changes += other.removed_changes;
+        self.removed_bytes += other.removed_bytes;
+    }
+
+    /// Counts a version or a row of this size.
+    pub(crate) fn count_removed(&mut self, bytes: u64) {
+        self.removed_changes += counted_changes(bytes);
+        self.removed_bytes += bytes;
     }
 }
 
@@ -206,8 +215,7 @@ impl Keyspace {
             (false, false) => SweepProgress::More,
         };
         self.totals.removed_versions += sweep.dropped.len() as u64;
-        self.totals.removed_changes +=
-            sweep.dropped.iter().map(|it| counted_changes(it.wire_bytes)).sum::<u64>();
+        sweep.dropped.iter().for_each(|it| self.totals.count_removed(it.wire_bytes));
         self.swept = sweep.done;
         (progress, sweep.dropped.into_iter().map(Write::Forget).collect())
     }

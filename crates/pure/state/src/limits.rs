@@ -6,7 +6,7 @@ const BYTES_PER_CHANGE: u64 = 128;
 /// The sizes of the applier's buffers. Tests lower them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// A turn is published after the entry that reaches so many changes.
+    /// The applier publishes and frees memory after the entry that reaches so many changes.
     pub turn_changes: u64,
     /// An entry has events for so many deletions, and writes further ones to the engine in steps of
     /// this size.

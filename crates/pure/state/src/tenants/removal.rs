@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::engine::{EngineError, EngineView, Forgotten, StoredChange, Write};
 use crate::keyspace::Totals;
-use crate::limits::{SWEEP_VERSIONS_PER_SLICE, counted_changes};
+use crate::limits::SWEEP_VERSIONS_PER_SLICE;
 use crate::schema::Table;
 use crate::types::{KeyspaceId, Version};
 
@@ -46,7 +46,7 @@ impl Removal {
             Version::MAX,
             &mut |StoredChange { record, .. }| {
                 writes.push(Write::Forget(Forgotten::of(record)));
-                totals.removed_changes += counted_changes(record.wire_bytes());
+                totals.count_removed(record.wire_bytes());
                 (self.next_version, bytes) =
                     (record.version().next(), bytes + record.bytes().len() as u64);
                 next(writes.len(), bytes)
@@ -56,7 +56,7 @@ impl Removal {
             view.scan(table, &self.next_key.clone(), &mut |key, row| {
                 (self.next_key, bytes) = (Bytes::copy_from_slice(key), bytes + row.len() as u64);
                 writes.push(Write::Delete(table, self.next_key.clone()));
-                totals.removed_changes += counted_changes(row.len() as u64);
+                totals.count_removed(row.len() as u64);
                 next(writes.len(), bytes)
             })?;
             if writes.is_empty() {

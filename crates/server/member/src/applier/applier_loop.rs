@@ -132,7 +132,7 @@ impl ApplierLoop {
                 times: TurnTimes::default(),
                 apply_times: ApplyTimes::default(),
                 leases: LeaseCounts::new(state.lease_count()),
-                pressure: Pressure::new(handle),
+                pressure: Pressure::new(handle, state),
                 to_consensus: VecDeque::new(),
             },
             installer,
@@ -194,6 +194,7 @@ impl ApplierLoop {
         self.outputs.streams.begin_turn(begun);
         self.applier.set_memory_short(self.outputs.pressure.is_memory_short());
         self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
+        self.outputs.pressure.count_removed(self.applier.state());
         let took = self.outputs.slow.end(begun, &self.applier.state().tables().catalog);
         if begun.is_some() {
             self.outputs.apply_times.end_turn(took);
@@ -486,7 +487,6 @@ impl ApplierLoop {
         let Some(run) = self.sweep_pace.begin(begun, self.applier.garbage()) else {
             return Ok(());
         };
-        let data_bytes = self.outputs.pressure.data_bytes();
         loop {
             let removed_before = self.applier.state().totals().removed_versions;
             self.applier.sweep(&mut self.outputs)?;
@@ -499,7 +499,7 @@ impl ApplierLoop {
                 break;
             }
         }
-        self.outputs.pressure.swept(data_bytes);
+        self.outputs.pressure.count_removed(self.applier.state());
         self.compaction_times.swept(self.applier.state(), begun);
         self.outputs.pending.send_replies();
         Ok(())
@@ -545,10 +545,11 @@ impl ApplierOutputs for Outputs {
 
     fn flush(&mut self, state: &State, next_changes: u64) {
         self.pending.send_replies();
+        self.pressure.count_removed(state);
         self.pressure.relieve(Instant::now(), u64::MAX);
 
         if self.pressure.needs_kept_memory(self.state_saver.kept_changes(state), next_changes) {
-            self.state_saver.wait();
+            self.state_saver.release_view();
         }
     }
 }

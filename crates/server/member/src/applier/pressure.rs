@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use admission::Admission;
 use admission::holds::{EndedHold, Held, Hold, Owner, Resource, Shortage, discard, ended_view};
-use state::KeyspaceId;
 use state::alarms::Quota;
 use state::engine::EngineView;
 use state::tenant::Tenant;
 use state::view::{Reader, WeakReader};
+use state::{KeyspaceId, State};
 use telemetry::metrics::METRICS;
 
 use crate::handle::MemberHandle;
@@ -36,6 +36,8 @@ pub(super) struct Pressure {
     reader: Reader,
     pub(super) quota: Quota,
     next_check: Instant,
+    /// The part of [`Totals::removed_bytes`](state::Totals) that the holds know of.
+    removed_bytes: u64,
     deleted: Vec<DeletedKeyspace>,
     /// How long these stay readable without a shortage. An increment of the backups saves their last state.
     deleted_kept: Duration,
@@ -57,7 +59,7 @@ impl Drop for LastState {
 }
 
 impl Pressure {
-    pub(super) fn new(handle: &MemberHandle) -> Pressure {
+    pub(super) fn new(handle: &MemberHandle, state: &State) -> Pressure {
         let config = handle.config();
         let increments = config.backup.as_ref().filter(|it| it.increment_interval.is_some());
         let backup_delay = increments.map_or(Duration::ZERO, |it| it.compaction_delay_max);
@@ -66,19 +68,25 @@ impl Pressure {
             reader: handle.reader().clone(),
             quota: Quota(config.limits.quota_bytes),
             next_check: Instant::now(),
+            removed_bytes: state.totals().removed_bytes,
             deleted: Vec::new(),
             deleted_kept: backup_delay.max(DELETED_KEPT_MIN),
         }
     }
 
     /// The size of the published data of all keyspaces.
-    pub(super) fn data_bytes(&self) -> u64 {
+    fn data_bytes(&self) -> u64 {
         self.reader.inspect(|published| published.size.in_use_bytes)
     }
 
-    /// A sweep has run, which began with so much data.
-    pub(super) fn swept(&self, data_bytes_before: u64) {
-        self.admission.holds.count_removed(data_bytes_before.saturating_sub(self.data_bytes()));
+    /// Tells the holds what was removed since the last call, within turns or between them.
+    pub(super) fn count_removed(&mut self, state: &State) {
+        let total_bytes = state.totals().removed_bytes;
+        let known_bytes = std::mem::replace(&mut self.removed_bytes, total_bytes);
+
+        if total_bytes > known_bytes {
+            self.admission.holds.count_removed(total_bytes - known_bytes);
+        }
     }
 
     /// Makes a hold of the view that is sent to other members.

@@ -57,6 +57,10 @@ pub trait SaveMethod: Send + Sync {
         None
     }
 
+    /// Frees the old data that a running save keeps in memory, without waiting for its disk. That
+    /// save fails, unless it has read all of the data.
+    fn release_view(&self) {}
+
     /// Resizes the caches of the engine for a memory limit.
     fn fit_into(&self, _limit_bytes: u64) {}
 

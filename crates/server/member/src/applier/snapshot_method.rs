@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use parking_lot::Mutex;
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineError;
 use state::{ClusterId, LogIndex};
@@ -23,6 +25,8 @@ const SNAPSHOT_FILES_KEPT: usize = 2;
 enum ContentError {
     #[error("cancelled, because the member stops")]
     Cancelled,
+    #[error("cancelled, because new writes need the memory of the old data that it kept")]
+    Released,
     #[error(transparent)]
     State(#[from] EngineError),
 }
@@ -36,6 +40,8 @@ pub(crate) struct SnapshotMethod {
     file_bytes: AtomicU64,
     /// The index of the last snapshot that [`SaveMethod::shrink`] has read back.
     verified: AtomicU64,
+    /// Has the view of the running save. It is never locked during a call to the disk.
+    writer: Mutex<Option<CheckpointWriter>>,
 }
 
 impl SnapshotMethod {
@@ -47,7 +53,14 @@ impl SnapshotMethod {
     ) -> SnapshotMethod {
         let newest = files.list().ok().and_then(|names| files.read(*names.first()?).ok());
         let file_bytes = AtomicU64::new(newest.map_or(u64::MAX, |file| file.size_bytes()));
-        SnapshotMethod { files, cluster, log_bytes_min, file_bytes, verified: AtomicU64::new(0) }
+        SnapshotMethod {
+            files,
+            cluster,
+            log_bytes_min,
+            file_bytes,
+            verified: AtomicU64::new(0),
+            writer: Mutex::new(None),
+        }
     }
 
     fn write(
@@ -56,23 +69,30 @@ impl SnapshotMethod {
         is_cancelled: &AtomicBool,
     ) -> anyhow::Result<SnapshotName> {
         let AppliedState { view, index, term } = state;
-        let mut writer = CheckpointWriter::new(view, self.cluster)?;
+        *self.writer.lock() = Some(CheckpointWriter::new(view, self.cluster)?);
+
         let (mut encoding, mut encoded) = (Duration::ZERO, Instant::now());
-        let file_bytes = self.files.write(SnapshotName { index, term }, || {
+        let written = self.files.write(SnapshotName { index, term }, || {
             if is_cancelled.load(Ordering::Relaxed) {
                 return Err(ContentError::Cancelled);
             }
             let begun = Instant::now();
-            let chunk = writer.next_chunk()?;
+            let chunk = self.next_chunk()?;
             encoded = Instant::now();
             encoding += encoded - begun;
             Ok(chunk)
-        })?;
-        self.file_bytes.store(file_bytes, Ordering::Relaxed);
+        });
+        self.release_view();
+
+        self.file_bytes.store(written?, Ordering::Relaxed);
         self.verified.store(0, Ordering::Relaxed);
         METRICS.data.snapshot_encodings.observe(encoding.as_secs_f64());
         METRICS.data.snapshot_syncs.observe(encoded.elapsed().as_secs_f64());
         Ok(SnapshotName { index, term })
+    }
+
+    fn next_chunk(&self) -> Result<Option<Bytes>, ContentError> {
+        Ok(self.writer.lock().as_mut().ok_or(ContentError::Released)?.next_chunk()?)
     }
 }
 
@@ -108,6 +128,12 @@ impl SaveMethod for SnapshotMethod {
             anyhow::bail!("{} is damaged as well: {}", damage.path.display(), damage.finding);
         }
         Ok(SavedState { index: name.index, log_kept_after: name.index })
+    }
+
+    fn release_view(&self) {
+        // Freeing takes long, so it follows the unlocking.
+        let writer = self.writer.lock().take();
+        drop(writer);
     }
 
     /// The last file shows how well its data compresses. Nothing is known about the data after it.

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! On a disk that is short, [`replication::disk_space`] asks for earlier saves. A clean stop saves
-//! after large compactions.
+//! after large compactions, and after the deletion of a large tenant.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ const KEY_COUNT_INTERVAL: Duration = Duration::from_millis(50);
 /// may be as large as the deleted data. Deleting all keys must end the alarm even then, because no further revision can follow.
 const KEY_ROOM_BYTES: u64 = 256;
 
-/// A clean stop saves the state if compactions have removed so many changes since the last save.
+/// A clean stop saves the state if sweeps have removed so many changes since the last save.
 /// Fewer fit into the reserve of the smallest member, at the prices of any release.
 const REPLAYED_REMOVALS_MAX: u64 = 10_000;
 
@@ -70,7 +70,7 @@ pub struct StateSaver {
     saved_bytes: u64,
     /// Log bytes since then.
     log_bytes: u64,
-    /// The changes that compactions had removed before the last successful save.
+    /// The changes that sweeps had removed before the last successful save.
     saved_removed_changes: u64,
     /// Log bytes since the free space of the disk was checked.
     unchecked_bytes: u64,
@@ -200,11 +200,9 @@ impl StateSaver {
         save.map_or(0, |it| state.totals().removed_changes.saturating_sub(it.removed_changes))
     }
 
-    /// Blocks until a running save has let go of its state. Its report follows as usual.
-    pub(crate) fn wait(&self) {
-        while self.is_running() {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+    /// See [`SaveMethod::release_view`].
+    pub(crate) fn release_view(&self) {
+        self.method.release_view();
     }
 
     fn is_running(&self) -> bool {

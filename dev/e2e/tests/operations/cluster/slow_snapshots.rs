@@ -1,10 +1,11 @@
-//! A follower with little memory writes a snapshot, while the others replace all data.
+//! A follower with little memory writes or sends a snapshot, while the others replace all data.
 //!
-//! The snapshot keeps the old data in memory, and the new data does not fit beside it. Its file is
-//! a pipe, so it takes as long as the test wants.
+//! The snapshot keeps the old data in memory, and the new data does not fit beside it. Nobody reads
+//! the snapshot, so it never ends by itself.
 
 use std::fs::{self, File};
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 
 use bytes::Bytes;
 use e2e::until;
@@ -21,49 +22,80 @@ const LEADER: u16 = 1;
 const FOLLOWER: u16 = 3;
 
 const LIMIT_BYTES: u64 = 128 << 20;
-const VALUES: u64 = 1200;
-const VALUE_BYTES: u64 = 60_000;
-/// The snapshot begins so many values before the last one.
-const VALUES_AFTER_SNAPSHOT: u64 = 20;
+const VALUES: u64 = 120;
+const VALUE_BYTES: u64 = 600_000;
+/// The log at which the snapshot begins, a few values before the last one.
+const SNAPSHOT_LOG_BYTES: u64 = (VALUES - 2) * VALUE_BYTES;
 
 #[test]
-fn compacted_data_and_its_replacement_do_not_exceed_the_memory() {
-    replace_during_snapshot("default", |cluster| {
-        cluster.ok(LEADER, "del --prefix old/");
-
-        let revision = status(cluster).header.expect("a header").revision;
-        cluster.ok(LEADER, &format!("compact {revision}"));
-    });
+fn a_stalled_save_gives_up_compacted_data() {
+    replace_during_save("default", delete_and_compact);
 }
 
 #[test]
-fn a_deleted_tenant_and_its_replacement_do_not_exceed_the_memory() {
-    replace_during_snapshot("shop", |cluster| {
+fn a_stalled_save_gives_up_a_deleted_tenant() {
+    replace_during_save("shop", |cluster| {
         cluster.ok(LEADER, "keyspace delete shop --yes");
     });
 }
 
-fn replace_during_snapshot(keyspace: &str, remove: impl FnOnce(&Cluster)) {
-    let mut cluster = start();
+#[test]
+fn an_unread_download_gives_up_what_a_catch_up_removes() {
+    let mut cluster = start(10 * SNAPSHOT_LOG_BYTES);
+    fill(&cluster, "default", "old", VALUES);
+    assert_eq!(get(&cluster, FOLLOWER), None);
+
+    let mut download = TcpStream::connect(cluster.client_address(FOLLOWER)).expect("it serves");
+    let request =
+        "POST /v3/maintenance/snapshot HTTP/1.1\r\nHost: m\r\nContent-Length: 2\r\n\r\n{}";
+    download.write_all(request.as_bytes()).expect("send the request");
+    download.set_read_timeout(Some(testkit::PATIENCE)).expect("set a timeout");
+    download.read_exact(&mut [0; 4096]).expect("the download begins");
+
+    // The compaction then shares a turn with the puts after it, which pay for the sweep.
+    cluster.member(FOLLOWER).pause();
+    fill(&cluster, "default", "old/more", 6);
+    delete_and_compact(&cluster);
+    fill(&cluster, "default", "new", VALUES);
+    cluster.member(FOLLOWER).resume();
+
+    assert_catches_up_within_limit(&mut cluster);
+}
+
+fn replace_during_save(keyspace: &str, remove: impl FnOnce(&Cluster)) {
+    let mut cluster = start(SNAPSHOT_LOG_BYTES);
     let mut pipe = redirect_snapshot(&mut cluster);
 
-    fill(&cluster, keyspace, "old");
+    fill(&cluster, keyspace, "old", VALUES);
     until("a snapshot begins", async || pipe.read_exact(&mut [0]).ok());
 
     remove(&cluster);
-    fill(&cluster, "default", "new");
-    put(&cluster, LEADER, "last");
+    fill(&cluster, "default", "new", VALUES);
+    assert_catches_up_within_limit(&mut cluster);
 
+    // The save was stalled all the time.
+    assert_eq!(cluster.member(FOLLOWER).process().count_lines("failed to save"), 0);
     drop(pipe);
     cluster.member(FOLLOWER).wait_for_line("failed to save a snapshot");
-    assert_eq!(get(&cluster, FOLLOWER).as_deref(), Some("last"));
+}
+
+fn delete_and_compact(cluster: &Cluster) {
+    cluster.ok(LEADER, "del --prefix old/");
+
+    let revision = status(cluster).header.expect("a header").revision;
+    cluster.ok(LEADER, &format!("compact {revision}"));
+}
+
+fn assert_catches_up_within_limit(cluster: &mut Cluster) {
+    put(cluster, LEADER, "last");
+    assert_eq!(get(cluster, FOLLOWER).as_deref(), Some("last"));
 
     let peak_bytes = cluster.member(FOLLOWER).process().peak_bytes().expect("it runs");
     assert!(peak_bytes < LIMIT_BYTES, "{} MiB at the peak", peak_bytes >> 20);
 }
 
 /// Only the follower has a limit, so the others never refuse a write.
-fn start() -> Cluster {
+fn start(snapshot_log_bytes: u64) -> Cluster {
     let mut cluster = Cluster::start(Settings {
         flags: vec!["--unsafe-no-fsync"],
         engine: Some("memory".to_owned()),
@@ -72,11 +104,10 @@ fn start() -> Cluster {
     cluster.move_leader(LEADER);
     cluster.eventually(LEADER, "keyspace create shop", "created");
 
-    let log_bytes = (VALUES - VALUES_AFTER_SNAPSHOT) * VALUE_BYTES;
     let follower = cluster.member(FOLLOWER);
     follower.stop();
     follower.add_flag(format!("--max-memory-bytes={LIMIT_BYTES}"));
-    follower.add_flag(format!("--snapshot-log-bytes={log_bytes}"));
+    follower.add_flag(format!("--snapshot-log-bytes={snapshot_log_bytes}"));
 
     cluster.start_again(&[FOLLOWER]);
     cluster
@@ -99,10 +130,10 @@ fn redirect_snapshot(cluster: &mut Cluster) -> File {
 }
 
 /// Puts one value after the other, so that each turn of the applier is small.
-fn fill(cluster: &Cluster, keyspace: &str, prefix: &str) {
+fn fill(cluster: &Cluster, keyspace: &str, prefix: &str, count: u64) {
     let value: Bytes = (0..VALUE_BYTES).map(|_| fastrand::u8(..)).collect();
 
-    for number in 0..VALUES {
+    for number in 0..count {
         let key = format!("{prefix}/{number}").into();
         let put = pb::PutRequest { key, value: value.clone(), ..Default::default() };
 

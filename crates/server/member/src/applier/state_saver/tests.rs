@@ -127,6 +127,32 @@ fn a_snapshot_that_fails_is_tried_again_when_the_log_has_grown_again() {
 }
 
 #[test]
+fn a_snapshot_that_has_lost_its_view_leaves_no_file_and_is_tried_again() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let files = SnapshotFiles::open(folder.path()).expect("a folder");
+    let mut world = World::new(folder.path());
+
+    // The save cannot finish before the test reads the pipe.
+    let first = SnapshotName { index: LogIndex(1), term: Term(1) };
+    let pipe = files.path_of(first).with_extension("snap.tmp");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
+
+    world.put(40_000_000);
+    let mut pipe = std::fs::File::open(pipe).expect("the save opens it too");
+    world.state_saver.release_view();
+    std::io::copy(&mut pipe, &mut std::io::sink()).expect("read the pipe");
+
+    let report = world.reports.recv_timeout(Duration::from_secs(60)).expect("a report");
+    let CoreInput::Applier(ApplierMessage::StateSaved(saved)) = report else { panic!("no save") };
+    assert!(saved.as_ref().is_err_and(|it| it.contains("need the memory")), "{saved:?}");
+    assert_eq!(world.state_saver.finished(saved), None);
+    assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
+
+    world.put(40_000_000);
+    assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
+}
+
+#[test]
 fn a_failed_save_that_is_always_due_is_repeated_after_a_pause() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut world = World::new(folder.path());
