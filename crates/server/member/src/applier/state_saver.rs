@@ -92,6 +92,8 @@ pub struct StateSaver {
     can_shrink: bool,
     /// What the last save would have covered, if it has failed.
     failed: Option<Unsaved>,
+    /// The last save has lost its view, so its failure says nothing about the disk.
+    was_released: bool,
     /// When a job that has not helped may be repeated.
     retry_at: Instant,
     /// The room that is kept for deleting all keys.
@@ -147,6 +149,7 @@ impl StateSaver {
             fits: true,
             can_shrink: true,
             failed: None,
+            was_released: false,
             retry_at: Instant::now(),
             deletion_bytes: 0,
             next_key_count: Instant::now(),
@@ -201,7 +204,8 @@ impl StateSaver {
     }
 
     /// See [`SaveMethod::release_view`].
-    pub(crate) fn release_view(&self) {
+    pub(crate) fn release_view(&mut self) {
+        self.was_released = true;
         self.method.release_view();
     }
 
@@ -322,7 +326,10 @@ impl StateSaver {
             return;
         }
         let data_bytes = state.reader().published().size.in_use_bytes;
-        let due_bytes = match garbage != Garbage::Removable && self.method.frees_much_space() {
+        let is_overdue = self.was_released && self.failed.is_some();
+        let is_wanted =
+            garbage != Garbage::Removable && (is_overdue || self.method.frees_much_space());
+        let due_bytes = match is_wanted {
             true => 0,
             false => self.method.due_bytes(self.saved_bytes, data_bytes),
         };
@@ -354,6 +361,7 @@ impl StateSaver {
         };
         self.saved_bytes = state.reader().published().size.in_use_bytes;
         (self.log_bytes, self.failed) = (0, None);
+        self.was_released = false;
         let state = AppliedState::of(state);
         self.spawn(Some(save), move |method, cancelled| {
             let begun = Instant::now();

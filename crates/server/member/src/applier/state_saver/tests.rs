@@ -148,7 +148,10 @@ fn a_snapshot_that_has_lost_its_view_leaves_no_file_and_is_tried_again() {
     assert_eq!(world.state_saver.finished(saved), None);
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
 
-    world.put(40_000_000);
+    // The log need not grow again.
+    world.state_saver.retry_at = Instant::now();
+    world.state_saver.maybe_begin(&world.state, Garbage::None);
+    assert!(world.is_writing());
     assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
 }
 
