@@ -7,7 +7,8 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use key_index::index::{
     Forgotten, IndexLoader, IndexReader, IndexView, KeyIndex, ScanEnd, ViewError,
@@ -19,6 +20,12 @@ const PLACES: usize = 3000;
 const TOKENS: usize = 1000;
 /// The turn after the first one begins here.
 const FILLED: Revision = Revision(2);
+
+/// The writer goes on until the readers have done so many rounds, however late they get a core.
+/// Each round finds a missing mark with a chance of at least 1 in 16.
+const ROUNDS_MIN: usize = 400;
+const EXTRA_TURNS_MAX: usize = 60_000;
+const EXTRA_TURN_PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
@@ -167,12 +174,12 @@ fn check_view(view: &IndexView) -> Checked<Vec<Version>> {
 }
 
 /// Reads until the writer is done. Later reads of a view must return the same.
-fn read(reader: &IndexReader, done: &AtomicBool, seed: u64) -> Checked<usize> {
+fn read(reader: &IndexReader, done: &AtomicBool, rounds: &AtomicUsize, seed: u64) -> Checked<()> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut held: Vec<(IndexView, Vec<Version>)> = Vec::new();
-    let (mut rounds, mut last) = (0, Revision(0));
-    while !done.load(Ordering::Relaxed) || rounds == 0 {
-        rounds += 1;
+    let mut last = Revision(0);
+    while !done.load(Ordering::Relaxed) {
+        rounds.fetch_add(1, Ordering::Relaxed);
         let (now, mark) = reader.get_latest(b"mark");
         let mark = mark.map(|record| record.revision());
         check(mark == Some(now), || format!("latest mark {mark:?} at {now}"))?;
@@ -199,24 +206,38 @@ fn read(reader: &IndexReader, done: &AtomicBool, seed: u64) -> Checked<usize> {
             check(again == before, || format!("view at {} has changed", view.revision()))?;
         }
     }
-    Ok(rounds)
+    Ok(())
 }
 
 /// Runs one writer and some readers. Returns the first error of a reader, if any.
+#[expect(clippy::disallowed_methods, reason = "the writer leaves its core to the readers")]
 fn run(fault: Fault, turns: usize, is_packed: bool) -> (Writer, Checked<usize>) {
     let mut writer = Writer::new(fault, is_packed);
     let done = AtomicBool::new(false);
+    let rounds = AtomicUsize::new(0);
     let found = std::thread::scope(|scope| {
         let readers: Vec<_> = (0..3)
             .map(|seed| {
                 let (reader, done) = (writer.index.reader(), &done);
-                scope.spawn(move || read(&reader, done, seed))
+                let rounds = &rounds;
+                scope.spawn(move || read(&reader, done, rounds, seed))
             })
             .collect();
         writer.work(turns);
+
+        for _ in 0..EXTRA_TURNS_MAX {
+            let has_failed = readers.iter().any(|reader| reader.is_finished());
+            if has_failed || rounds.load(Ordering::Relaxed) >= ROUNDS_MIN {
+                break;
+            }
+
+            writer.work(1);
+            std::thread::sleep(EXTRA_TURN_PAUSE);
+        }
+
         done.store(true, Ordering::Relaxed);
         let joined = readers.into_iter().map(|reader| reader.join().expect("no reader panics"));
-        joined.collect::<Checked<Vec<usize>>>().map(|rounds| rounds.into_iter().sum())
+        joined.collect::<Checked<()>>().map(|()| rounds.load(Ordering::Relaxed))
     });
     (writer, found)
 }
@@ -234,7 +255,7 @@ fn readers_see_whole_turns_while_keys_are_packed_and_unpacked() {
 fn read_and_write(is_packed: bool) {
     let (mut writer, found) = run(Fault::None, 4000, is_packed);
     let rounds = found.expect("every reader finds what must hold");
-    assert!(rounds > 10, "readers came to {rounds} rounds only");
+    assert!(rounds >= ROUNDS_MIN, "readers came to {rounds} rounds only");
 
     // Without readers all garbage can go: what is left is one version for each key that lives.
     writer.index.compact(writer.revision);
