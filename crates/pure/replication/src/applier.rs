@@ -109,6 +109,7 @@ pub struct Applier {
     /// If it is false, each turn begins a new part, and the holds of the streams last their full
     /// time, however far the sweep is behind.
     is_memory_short: bool,
+    is_saving: bool,
     /// The keyspaces whose hub may keep history for its streams.
     held: BTreeSet<KeyspaceId>,
     progress: Option<ProgressPublisher>,
@@ -153,6 +154,7 @@ impl Applier {
         Applier {
             pace: Pace::new(&state),
             is_memory_short: true,
+            is_saving: false,
             held: BTreeSet::new(),
             epoch: state.tables().recoveries.term(),
             state,
@@ -200,6 +202,11 @@ impl Applier {
     /// Until it is told, the applier assumes that memory is short.
     pub fn set_memory_short(&mut self, is_short: bool) {
         self.is_memory_short = is_short;
+    }
+
+    /// Tells whether a running save keeps in memory what the sweep removes.
+    pub fn set_saving(&mut self, is_saving: bool) {
+        self.is_saving = is_saving;
     }
 
     /// See [`State::take_unused_trees`].
@@ -278,7 +285,7 @@ impl Applier {
         turn: &mut Turn,
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
-        let deletion_changes = self.pace.prepays(&self.state, &entry);
+        let deletion_changes = self.pace.prepays(&self.state, &entry, self.is_saving);
         if deletion_changes.is_some() || self.pace.is_part_full(&self.state) {
             self.end_part(now, turn, outputs)?;
             drop(self.state.take_unused_trees());

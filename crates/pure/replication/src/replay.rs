@@ -33,7 +33,7 @@ impl ReplayedState {
     /// # Errors
     /// The engine failed or the entry cannot be read: the member cannot start.
     pub fn apply(&mut self, entry: CommittedEntry) -> Result<(), Fatal> {
-        if self.pace.prepays(&self.state, &entry).is_some() {
+        if self.pace.prepays(&self.state, &entry, false).is_some() {
             self.publish_and_sweep()?;
         }
 

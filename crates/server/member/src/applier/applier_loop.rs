@@ -193,6 +193,10 @@ impl ApplierLoop {
         let begun = self.outputs.slow.begin();
         self.outputs.streams.begin_turn(begun);
         self.applier.set_memory_short(self.outputs.pressure.is_memory_short());
+        self.applier.set_saving(
+            self.outputs.state_saver.is_running()
+                && self.applier.state().reader().keeps_values_resident(),
+        );
         self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
         self.outputs.pressure.count_removed(self.applier.state());
         let took = self.outputs.slow.end(begun, &self.applier.state().tables().catalog);

@@ -209,7 +209,7 @@ impl StateSaver {
         self.method.release_view();
     }
 
-    fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.running.as_ref().is_some_and(|job| !job.thread.is_finished())
     }
 
@@ -456,7 +456,8 @@ impl StateSaver {
                 self.can_shrink = true;
             }
             (Err(error), Some(save)) => {
-                // The log still holds everything. The next save is due when it has grown again, or the disk is short.
+                // The log still holds everything. The next save is due when it has grown again, or
+                // the disk is short. One that was released is due after a pause.
                 tracing::error!(%error, "failed to save a snapshot; keeping the log");
                 self.failed = Some(save.unsaved);
             }

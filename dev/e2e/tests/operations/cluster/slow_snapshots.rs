@@ -40,6 +40,26 @@ fn a_stalled_save_gives_up_a_deleted_tenant() {
 }
 
 #[test]
+fn a_stalled_save_gives_up_swept_data_for_a_large_deletion() {
+    // A tombstone is as large as its key. The limit holds these keys twice, but not three times.
+    const KEYS: u64 = 72;
+    let mut cluster = start((KEYS - 2) * VALUE_BYTES);
+    let mut pipe = redirect_snapshot(&mut cluster);
+
+    fill_with_long_keys(&cluster, KEYS);
+    until("a snapshot begins", async || pipe.read_exact(&mut [0]).ok());
+
+    // A compaction keeps the tombstones of its own revision.
+    delete_and_compact(&cluster);
+    put(&cluster, LEADER, "between");
+    delete_and_compact(&cluster);
+
+    fill_with_long_keys(&cluster, KEYS);
+    cluster.ok(LEADER, "del --prefix old/");
+    assert_catches_up_within_limit(&mut cluster);
+}
+
+#[test]
 fn an_unread_download_gives_up_what_a_catch_up_removes() {
     let mut cluster = start(10 * SNAPSHOT_LOG_BYTES);
     fill(&cluster, "default", "old", VALUES);
@@ -129,20 +149,34 @@ fn redirect_snapshot(cluster: &mut Cluster) -> File {
     open(&path, flags, Mode::empty()).expect("open the pipe").into()
 }
 
-/// Puts one value after the other, so that each turn of the applier is small.
 fn fill(cluster: &Cluster, keyspace: &str, prefix: &str, count: u64) {
-    let value: Bytes = (0..VALUE_BYTES).map(|_| fastrand::u8(..)).collect();
-
+    let value = random_bytes();
     for number in 0..count {
-        let key = format!("{prefix}/{number}").into();
-        let put = pb::PutRequest { key, value: value.clone(), ..Default::default() };
-
-        until("a put", async || {
-            let mut put = Request::new(put.clone());
-            put.metadata_mut().insert("x-metastore-keyspace", keyspace.parse().expect("ASCII"));
-            KvClient::new(cluster.channel(LEADER)).put(put).await.ok()
-        });
+        put_alone(cluster, keyspace, format!("{prefix}/{number}").into(), value.clone());
     }
+}
+
+fn fill_with_long_keys(cluster: &Cluster, count: u64) {
+    let suffix = random_bytes();
+    for number in 0..count {
+        let key = [format!("old/{number}/").as_bytes(), &suffix].concat();
+        put_alone(cluster, "default", key.into(), Bytes::new());
+    }
+}
+
+fn random_bytes() -> Bytes {
+    (0..VALUE_BYTES).map(|_| fastrand::u8(..)).collect()
+}
+
+/// Waits for the response, so that each turn of the applier is small.
+fn put_alone(cluster: &Cluster, keyspace: &str, key: Bytes, value: Bytes) {
+    let put = pb::PutRequest { key, value, ..Default::default() };
+
+    until("a put", async || {
+        let mut put = Request::new(put.clone());
+        put.metadata_mut().insert("x-metastore-keyspace", keyspace.parse().expect("ASCII"));
+        KvClient::new(cluster.channel(LEADER)).put(put).await.ok()
+    });
 }
 
 fn status(cluster: &Cluster) -> pb::StatusResponse {
