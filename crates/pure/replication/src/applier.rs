@@ -66,8 +66,8 @@ pub trait ApplierOutputs {
     /// history.
     fn mark_lagging(&mut self, stream: StreamId, input: StreamInput);
 
-    /// Many changes were applied, or a large deletion of `next_changes` follows. The shell may free
-    /// memory now, and the outputs so far need not wait for the rest of the turn.
+    /// Many changes were applied, or the next entry deletes or copies `next_changes`. The shell may
+    /// free memory now, and the outputs so far need not wait for the rest of the turn.
     fn flush(&mut self, _state: &State, _next_changes: u64) {}
 }
 
@@ -285,11 +285,11 @@ impl Applier {
         turn: &mut Turn,
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
-        let deletion_changes = self.pace.prepays(&self.state, &entry, self.is_saving);
-        if deletion_changes.is_some() || self.pace.is_part_full(&self.state) {
+        let next_changes = self.pace.prepays(&self.state, &entry, self.is_saving);
+        if next_changes.is_some() || self.pace.is_part_full(&self.state) {
             self.end_part(now, turn, outputs)?;
             drop(self.state.take_unused_trees());
-            outputs.flush(&self.state, deletion_changes.unwrap_or(0));
+            outputs.flush(&self.state, next_changes.unwrap_or(0));
             self.pace.begin_part(&self.state);
         }
 

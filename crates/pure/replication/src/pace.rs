@@ -37,9 +37,9 @@ impl Pace {
         Pace { published_changes: written, part_start_changes: written, owed_changes: 0 }
     }
 
-    /// The changes of `entry` if it deletes more than a turn holds. Then the applier publishes and
-    /// sweeps first: the member that admitted it had the memory of the garbage to spare. A save
-    /// keeps that memory even after the sweep.
+    /// The changes of `entry` if it deletes or copies more than a part holds. Then the applier
+    /// publishes and sweeps first: the member that admitted it had the memory of the garbage to
+    /// spare. A save keeps that memory even after the sweep.
     pub(crate) fn prepays(
         &mut self,
         state: &State,
@@ -47,7 +47,7 @@ impl Pace {
         is_saving: bool,
     ) -> Option<u64> {
         let may_free = is_saving || state.has_garbage();
-        let count = if may_free { apply_memory::deletion_changes(state, entry) } else { 0 };
+        let count = if may_free { apply_memory::indirect_changes(state, entry) } else { 0 };
         let is_large = count >= state.bounds().turn_changes;
         if is_large {
             self.owed_changes = self.owed_changes.saturating_add(REMOVED_PER_CHANGE * count);

@@ -144,19 +144,23 @@ fn of_deletion(view: &ReadView, range: &KeyRange, prev_kv: bool, prices: Prices)
     }
 }
 
-/// The most [changes](crate::Totals) that an entry makes by deleting keys that `state` has.
-pub fn deletion_changes(state: &State, entry: &CommittedEntry) -> u64 {
+/// The most [changes](crate::Totals) that an entry makes by deleting keys or copying values that
+/// `state` has.
+pub fn indirect_changes(state: &State, entry: &CommittedEntry) -> u64 {
     let Payload::Batch(bytes) = &entry.payload else { return 0 };
     // Applying it reports the error.
     let Ok((_, commands)) = command::decode_batch(bytes.clone()) else { return 0 };
 
     let operations = commands.iter().filter_map(|command| command.operation.as_ref());
-    operations.map(|operation| deleted_by(state, KeyspaceId::DEFAULT, operation)).sum()
+    operations.map(|operation| changed_by(state, KeyspaceId::DEFAULT, operation)).sum()
 }
 
-fn deleted_by(state: &State, id: KeyspaceId, operation: &Operation) -> u64 {
+fn changed_by(state: &State, id: KeyspaceId, operation: &Operation) -> u64 {
     let Some(keyspace) = state.keyspace(id) else { return 0 };
     let of_key = |key: &[u8]| counted_changes(key.len() as u64);
+    let of_copy = |key: &[u8]| {
+        keyspace.index.get_at(key, Version::MAX).map_or(0, |it| counted_changes(it.wire_bytes()))
+    };
     let of_lease = |id| {
         let keys = keyspace.leases.get(LeaseId(id)).into_iter().flat_map(|it| &it.keys);
         keys.map(|key| of_key(key)).sum()
@@ -174,13 +178,14 @@ fn deleted_by(state: &State, id: KeyspaceId, operation: &Operation) -> u64 {
         Operation::InKeyspace(it) if id.is_default() => it
             .operation
             .as_ref()
-            .map_or(0, |inner| deleted_by(state, KeyspaceId(it.keyspace), inner)),
+            .map_or(0, |inner| changed_by(state, KeyspaceId(it.keyspace), inner)),
         Operation::LeaseRevoke(revoke) => of_lease(revoke.id),
         Operation::LeaseExpire(expire) => expire.ids.iter().copied().map(of_lease).sum(),
         _ => {
             let count = |step: Step<'_>| match step {
                 Step::Delete(delete) if delete.range_end.is_empty() => of_key(&delete.key),
                 Step::Delete(delete) => of_range(&delete.keys()),
+                Step::Put(put) if put.ignore_value => of_copy(&put.key),
                 Step::Put(_) => 0,
             };
             sum(operation, &count, |count| *count)

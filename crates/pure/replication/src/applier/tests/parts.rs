@@ -34,3 +34,17 @@ fn with_enough_memory_only_a_long_turn_has_parts() {
     assert_eq!(flushed_revisions(PUTS, false), [3, 5]);
     assert_eq!(flushed_revisions(1, false), [0; 0]);
 }
+
+#[test]
+fn a_save_makes_a_part_end_before_a_large_value_is_copied() {
+    for (is_saving, flushed) in [(false, vec![]), (true, vec![2])] {
+        let mut world = World::new();
+        world.applier.set_memory_short(false);
+        world.applier.set_saving(is_saving);
+        world.apply(&[(1, put(2 * VALUE_BYTES))]);
+
+        let copy = Put { key: Bytes::from_static(b"a"), ignore_value: true, ..Put::default() };
+        world.apply(&[(2, Operation::Put(copy))]);
+        assert_eq!(world.outputs.flushed, flushed);
+    }
+}
