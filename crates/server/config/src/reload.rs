@@ -83,6 +83,8 @@ impl Config {
             memory: self.limits.memory,
             ..new.limits
         };
+        self.auth.is_required = new.auth.is_required;
+        self.auth.open_keyspaces.clone_from(&new.auth.open_keyspaces);
         self.auto_compaction = new.auto_compaction;
         self.slow_apply = new.slow_apply;
         self.slow_request = new.slow_request;

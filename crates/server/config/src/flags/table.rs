@@ -40,8 +40,10 @@ pub(super) const OWN_FLAGS: &[&str] = &[
     "flight-records-keep",
     "join-timeout",
     "metrics-prefixes",
+    "open-keyspaces",
     "peer-dial-timeout",
     "request-timeout",
+    "require-auth",
     "stop-timeout",
     "strict-flags",
     "warning-stall-duration",
@@ -223,8 +225,8 @@ pub(super) const SECURITY: &[Flag] = &[
     works("self-signed-cert-validity", Uint, "1", "Validity of generated certificates in years."),
     works("cert-expiry-warning", Duration, "336h", "The member logs a daily warning when a certificate expires within this time."),
     works("cipher-suites", Sequence, "", "Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed."),
-    works("cors", Texts, "*", "Allowed origins of web pages. * allows all."),
-    works("host-whitelist", Texts, "*", "Host names and IP addresses that HTTP requests without TLS may use for this member. * allows all, except that the console needs its host name listed. It does not apply to --listen-metrics-urls."),
+    works("cors", Texts, "", "Origins of the web pages of other sites that may use this member. * allows all, which is etcd's default."),
+    works("host-whitelist", Texts, "*", "Host names and IP addresses that HTTP requests without TLS may use for this member. * allows all, except that web pages and the GET requests of the REST API need an IP address, localhost, or a name that is advertised or listed. It does not apply to --listen-metrics-urls."),
     works("tls-min-version", Text, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
     works("tls-max-version", Text, "", "Maximum TLS version: TLS1.2 or TLS1.3."),
 ];
@@ -234,6 +236,8 @@ const AUTH: &[Flag] = &[
     works("auth-token", Text, "simple", "Type of tokens: simple, or jwt,sign-method=…,pub-key=…,priv-key=…,ttl=…."),
     works("bcrypt-cost", Uint, "10", "Cost of hashing a password, 4 to 31."),
     works("auth-token-ttl", Uint, "300", "Seconds for which a simple token is valid after its last use."),
+    reloaded("require-auth", Bool, "false", "Close each keyspace that has no authentication, as if the keyspace default had it on. Only the roots of default, or the certificate root, and the certificates that are registered with the keyspace may use it."),
+    reloaded("open-keyspaces", Texts, "", "Tenants that everybody may use while they have no authentication, although the cluster requires it."),
 ];
 
 #[rustfmt::skip]

@@ -39,6 +39,10 @@ pub struct AuthSettings {
     pub logins: LoginLimits,
     /// `None` means simple tokens.
     pub jwt: Option<JwtSettings>,
+    /// The cluster requires authentication even while `default` has it off.
+    pub is_required: bool,
+    /// The tenants that need no authentication although the cluster requires it.
+    pub open_keyspaces: Vec<String>,
 }
 
 /// What slows down somebody who guesses passwords.
@@ -110,6 +114,8 @@ pub(crate) fn read(settings: &mut Settings) -> Result<AuthSettings, InvalidConfi
         bcrypt_cost: u32::try_from(cost).expect("the bounds have 32 bits"),
         logins: logins(settings)?,
         jwt,
+        is_required: settings.switch("require-auth"),
+        open_keyspaces: settings.texts("open-keyspaces").to_vec(),
     })
 }
 
