@@ -245,7 +245,10 @@ impl ApplierLoop {
             // A stream may no longer be led to its keyspace. After a snapshot, the users of any tenant may differ, too.
             self.status.catalog_changes.send_replace(());
             streams.permissions_changed(None, pending.batcher());
-        } else if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
+        } else if old.auth.is_enabled != auth.is_enabled {
+            // That closes or opens the tenants without authentication.
+            streams.permissions_changed(None, pending.batcher());
+        } else if old.auth.revision != auth.revision {
             streams.permissions_changed(Some(KeyspaceId::DEFAULT), pending.batcher());
         }
         pending.send_replies();
@@ -304,6 +307,9 @@ impl ApplierLoop {
                 outputs.slow.set_limit(slow_apply);
                 outputs.pressure.quota = quota;
                 self.applier.set_quota(quota);
+
+                // The settings may have closed a keyspace.
+                outputs.streams.permissions_changed(None, outputs.pending.batcher());
             }
             ApplierMessage::LogFull(is_full) => {
                 self.is_log_full = is_full;
