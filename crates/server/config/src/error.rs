@@ -56,6 +56,10 @@ pub enum InvalidConfig {
         "conflicting environment variable is shadowed by corresponding command-line flag (either unset environment variable or disable flag): {0}"
     )]
     Shadowed(String),
+    #[error(
+        "{setting} is not read if there is a configuration file: remove it, and set {key} in the file"
+    )]
+    BesideFile { setting: String, key: &'static str },
     #[error("environment variables {0} and {1} are both set, to different values")]
     TwoVariables(String, String),
     #[error("both {0} and {1} contain data: set ETCD_DATA_DIR or --data-dir to one of them")]

@@ -59,6 +59,14 @@ pub enum Notice {
 }
 
 impl Notice {
+    /// The key or variable, if no setting has its name.
+    pub fn unknown_name(&self) -> Option<&str> {
+        match self {
+            Notice::UnknownKey(name) | Notice::UnknownVariable(name) => Some(name),
+            _ => None,
+        }
+    }
+
     pub fn log(&self) {
         match self {
             Notice::Variable { name, value } => info!(

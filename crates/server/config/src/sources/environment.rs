@@ -13,10 +13,10 @@ use crate::notice::Notice;
 use crate::settings::{Settings, Source};
 
 /// The prefixes of our variables, in the order in which they are read.
-const PREFIXES: [&str; 2] = ["METASTORE_", "ETCD_"];
+pub(super) const PREFIXES: [&str; 2] = ["METASTORE_", "ETCD_"];
 
 /// Flags that no variable sets.
-const COMMAND_LINE_ONLY: [&str; 3] = ["config-file", "version", "strict-flags"];
+pub(super) const COMMAND_LINE_ONLY: [&str; 3] = ["config-file", "version", "strict-flags"];
 
 /// Names and values of environment variables.
 pub type Variables = [(String, String)];
@@ -74,7 +74,7 @@ fn source_of(variable: &str) -> Source {
     Source::Variable(variable.to_owned())
 }
 
-fn flag_of(variable: &str, prefix: &str) -> Option<&'static Flag> {
+pub(super) fn flag_of(variable: &str, prefix: &str) -> Option<&'static Flag> {
     let name = variable.strip_prefix(prefix)?;
     if name.contains(|c: char| c.is_ascii_lowercase() || c == '-') {
         return None;

@@ -45,13 +45,25 @@ fn check(loaded: &Loaded) -> Outcome {
         loaded.notices.iter().for_each(Notice::log);
         TlsFiles::new(&loaded.config).report_ends();
     });
-    match check_files(&loaded.config) {
+    match check_names(&loaded.notices).and_then(|()| check_files(&loaded.config)) {
         Ok(()) => {
             let stdout = "the configuration is valid\n".to_owned();
             Outcome::Print { stdout, stderr, code: 0 }
         }
         Err(error) => Outcome::failure(format!("{stderr}metastore: {error:#}\n"), 1),
     }
+}
+
+/// A member starts with an unknown name, as etcd does, but it is probably a misspelt setting.
+fn check_names(notices: &[Notice]) -> anyhow::Result<()> {
+    let unknown: Vec<&str> = notices.iter().filter_map(Notice::unknown_name).collect();
+
+    anyhow::ensure!(
+        unknown.is_empty(),
+        "a member would ignore these unknown settings; correct or remove them: {}",
+        unknown.join(", ")
+    );
+    Ok(())
 }
 
 /// Reads the certificates and keys that the settings name, and checks the store of the backups.

@@ -38,7 +38,7 @@ fn notices(text: &str) -> Vec<Notice> {
 const HEAD_OF_METASTORE_YAML: &str = "\
 # All settings of a member, with their defaults: metastore --config-file metastore.yaml
 #
-# To change a setting, remove the # before its name. The names are those of the flags, which are ignored
+# To change a setting, remove the # before its name. The names are those of the flags, which are not read
 # if there is a file. Numbers stand bare, and all texts are in quotes. `metastore config check` finds
 # mistakes, and `metastore config show` prints the settings of a start with flags in this form.
 #
@@ -143,6 +143,52 @@ fn a_configuration_is_checked_without_a_start() {
         let (stdout, stderr, code) = command(words, &[]);
         assert_eq!((stdout.as_str(), code), ("", expected), "{words:?}");
         assert!(stderr.contains(message), "{stderr}");
+    }
+}
+
+#[test]
+fn an_unknown_name_fails_the_check_and_stops_no_member() {
+    let misspelt = file("backup_store: /backups\nclient-transport-security: {certfile: a}\n");
+    let path = misspelt.path.to_str().expect("text");
+    assert!(load(&misspelt.path).is_ok());
+
+    for (words, variables, names) in [
+        (
+            &["check", "--config-file", path][..],
+            &[][..],
+            "backup_store, client-transport-security.certfile",
+        ),
+        (&["check"], &[("ETCD_BACKUP_STOR", "canary")], "ETCD_BACKUP_STOR"),
+    ] {
+        let (stdout, stderr, code) = command(words, variables);
+
+        assert_eq!((stdout.as_str(), code), ("", 1), "{stderr}");
+        assert!(stderr.ends_with(&format!("remove them: {names}\n")), "{stderr}");
+        assert!(!stderr.contains("canary"), "{stderr}");
+    }
+}
+
+#[test]
+fn a_setting_of_metastore_beside_a_file_is_an_error() {
+    let settings = file("name: a\n");
+    let path = settings.path.to_str().expect("text");
+
+    for (flag, variable, rejected) in [
+        ("--encryption-key-file=a", ("", ""), Some("--encryption-key-file")),
+        ("--backup-store=/a", ("", ""), Some("--backup-store")),
+        ("--name=b", ("METASTORE_DATA_DIR", "/a"), Some("METASTORE_DATA_DIR")),
+        ("--name=b", ("ETCD_ENCRYPTION_KEY_FILE", "a"), Some("ETCD_ENCRYPTION_KEY_FILE")),
+        ("--name=b", ("ETCD_REQUIRE_AUTH", "true"), Some("ETCD_REQUIRE_AUTH")),
+        ("--name=b", ("METASTORE_DATA_DIR", ""), None),
+        ("--name=b", ("METASTORE_SERVICE_HOST", "a"), None),
+        ("--strict-flags", ("METASTORE_CONFIG_FILE", path), None),
+        ("--enable-v2", ("ETCD_REGION", "east"), None),
+        ("-v=2", ("ETCD_DATA_DIR", "/a"), None),
+    ] {
+        let (_, stderr, code) = command(&["show", "--config-file", path, flag], &[variable]);
+
+        assert_eq!(code, u8::from(rejected.is_some()), "{flag} {variable:?}: {stderr}");
+        assert!(rejected.is_none_or(|it| stderr.contains(&format!("{it} is not read"))), "{stderr}");
     }
 }
 
