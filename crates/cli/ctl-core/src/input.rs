@@ -61,9 +61,6 @@ pub fn piped_password() -> Result<String, Failure> {
         let failure = Failure::arguments("the password on standard input has several lines");
         return Err(failure.advise("Nothing was changed. Pass one line, as `head -n 1` does."));
     }
-    if password.is_empty() {
-        say("Warning: the password on standard input is empty.");
-    }
     Ok(password.to_owned())
 }
 

@@ -81,7 +81,7 @@ impl User {
                     Some(("", _)) => {
                         return Err(Failure::arguments("empty user name is not allowed"));
                     }
-                    Some((name, password)) => (name.to_owned(), password.to_owned()),
+                    Some((name, password)) => (name.to_owned(), nonempty(context, password.into())?),
                     None => (name.clone(), read_password(context, &name, interactive)?),
                 };
                 let line = format!("User {name} created");
@@ -136,8 +136,20 @@ fn read_password(context: &Context, name: &str, interactive: bool) -> Result<Str
         true => new_password(name),
         // etcdctl takes the first word, with a byte order mark if there is one.
         false if context.program == "etcdctl" => read_word(),
-        false => piped_password(),
+        false => nonempty(context, piped_password()?),
     }
+}
+
+/// An empty password usually comes from an unset variable or from a command that has failed.
+/// Scripts for etcdctl may rely on it.
+fn nonempty(context: &Context, password: String) -> Result<String, Failure> {
+    if password.is_empty() && context.program != "etcdctl" {
+        return Err(Failure::arguments("the new password is empty").advise(
+            "Nothing was changed. A user who logs in only with a certificate needs `--no-password`.",
+        ));
+    }
+
+    Ok(password)
 }
 
 async fn get(context: &Context, name: String, detail: bool) -> Result<(), Failure> {

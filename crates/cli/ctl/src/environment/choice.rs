@@ -59,7 +59,9 @@ pub(super) fn choose(
         let is_foreign = is_other_cluster(&chosen, variables)
             || (name == NO_CONTEXT && has(variables, ADDRESS) && !has(flags, ADDRESS));
         if is_foreign && has(variables, KEYSPACE) && !has(&chosen, KEYSPACE) {
-            warning = Some("ETCDCTL_KEYSPACE belongs to other endpoints than the context's, so it is not used.".to_owned());
+            let failure =
+                Failure::arguments("ETCDCTL_KEYSPACE belongs to other endpoints than the context's");
+            return Err(failure.advise("Pass `--keyspace`, or unset ETCDCTL_KEYSPACE."));
         }
         add(&mut chosen, variables, is_foreign);
     } else {
@@ -188,13 +190,19 @@ fn a_cluster_is_chosen_together_with_its_credentials() {
         ("", "", Some(staging)),
         ("", production, Some(production)),
         ("", "user=bob", Some("endpoints=s1,s2 user=bob cacert=s.crt")),
-        ("context=staging", production, Some("endpoints=s1,s2 user=ada cacert=s.crt hex=true")),
+        ("context=staging", production, None),
+        (
+            "context=staging keyspace=default",
+            production,
+            Some("endpoints=s1,s2 user=ada cacert=s.crt hex=true"),
+        ),
         ("context=staging", "discovery-srv=p password=p", Some(staging)),
         ("context=staging", "user=root password=p", Some(staging)),
         ("context=staging", "auth-jwt-token=p", Some(staging)),
         ("context=staging", "password=s", Some("endpoints=s1,s2 user=ada cacert=s.crt password=s")),
         ("context=staging", "user=ada:s", Some("endpoints=s1,s2 user=ada cacert=s.crt password=s")),
-        ("context=default", production, Some("hex=true")),
+        ("context=default", production, None),
+        ("context=default keyspace=shop", production, Some("hex=true")),
         ("context=staging endpoints=http://s2/", "", Some("user=ada cacert=s.crt")),
         ("context=staging endpoints=p1", "", None),
         ("context=staging endpoints=s3 user=ada", "", Some("cacert=s.crt")),

@@ -69,6 +69,33 @@ fn a_password_is_taken_whole_or_rejected() {
 }
 
 #[test]
+fn only_etcdctl_sets_an_empty_password() {
+    let member = Member::start(&["--bcrypt-cost=4"]);
+    let etcdctl = member.folder().join("etcdctl");
+    std::os::unix::fs::symlink(metastorectl(), &etcdctl).expect("a link");
+    ctl(&member, "user add ada:secret", b"");
+
+    for (line, input) in [
+        ("user add root --interactive=false", ""),
+        ("user add bob:", ""),
+        ("user passwd ada --interactive=false", "\r\n"),
+    ] {
+        let run_as = |program: &Path| {
+            let mut command = bare(program, member.folder());
+            command.env("ETCDCTL_ENDPOINTS", member.client_url()).args(line.split(' '));
+            run(&mut command, input.as_bytes()).expect("it starts")
+        };
+
+        let rejected = run_as(metastorectl());
+        let said = String::from_utf8_lossy(&rejected.stderr);
+        assert!(rejected.code != Some(0) && said.contains("password is empty"), "{line}: {said}");
+
+        // Adding the user would fail if the first command had added it.
+        assert_eq!(run_as(&etcdctl).code, Some(0), "{line}");
+    }
+}
+
+#[test]
 fn a_password_that_an_earlier_release_has_read_from_a_file_still_works() {
     let member = Member::start(&["--bcrypt-cost=4"]);
     std::fs::write(member.folder().join("password"), "\u{feff}secret\n\n").expect("write a file");
