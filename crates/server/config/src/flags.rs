@@ -79,7 +79,12 @@ pub struct Group {
 
 /// The flags that control how the others are read.
 pub const CONTROL: &[Flag] = &[
-    works("config-file", Kind::Text, "", "YAML or JSON file with all settings. Other flags of etcd are then ignored, and those of MetaStore are errors."),
+    works(
+        "config-file",
+        Kind::Text,
+        "",
+        "YAML or JSON file with all settings. Other flags of etcd are then ignored, and those of MetaStore are errors.",
+    ),
     works("version", Kind::Bool, "false", "Print the version and end."),
     works(
         "strict-flags",

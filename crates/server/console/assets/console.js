@@ -70,6 +70,12 @@ for (const countdown of elements("[data-seconds]")) {
   }, 250);
 }
 
+// The second click of a double click would cancel the first request, or hit the next page's button.
+document.addEventListener("click", (event) => {
+  const isSubmit = event.target instanceof Element && event.target.matches("form[method=post] button");
+  if (isSubmit && event.detail > 1) event.preventDefault();
+});
+
 document.addEventListener("submit", (event) => {
   const isDownload = event.target instanceof Element && event.target.matches("[data-download]");
   document.body.classList.toggle("loading", !isDownload);

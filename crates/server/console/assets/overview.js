@@ -12,7 +12,11 @@ const CONTROLS = "th button, summary";
 
 /** @returns {Promise<void>} */
 async function refresh() {
-  const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  // With this parameter, the request does not extend the session.
+  const url = new URL(location.href);
+  url.searchParams.set("refresh", "yes");
+
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   if (response.status === 401) return location.reload();
   if (!response.ok) throw new Error(response.statusText);
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");

@@ -74,8 +74,9 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
   for (const name of ["keys?value=hidden", "key?key=private", "value?key=private", "edit?key=private", "export", "users", "keyspaces"]) {
     expect((await page.request.get(`${ui}/${name}`)).status(), name).toBe(403);
   }
-  for (const name of ["snapshot", "confirm?action=compact&revision=2", "confirm?action=delete-prefix&key=team/"]) {
-    const response = await page.request.post(`${ui}/${name}`, { headers: { origin: cluster.url(1) } });
+  for (const name of ["snapshot", "confirm?action=compact&revision=2", "confirm?action=delete-prefix&key=team/&revision=2"]) {
+    const effect = /name="effect" value="([^"]*)"/.exec(await (await page.request.get(`${ui}/${name}`)).text())?.[1] ?? "";
+    const response = await page.request.post(`${ui}/${name}`, { headers: { origin: cluster.url(1) }, form: { effect } });
     expect([response.status(), await response.text()], name).toEqual([403, expect.stringContaining("permission denied")]);
   }
   expect(root("get", "team/a", "--print-value-only")).toBe("1");

@@ -25,6 +25,8 @@ test.beforeAll(async () => {
         listen 127.0.0.1:${TLS} ssl; ssl_certificate proxy.crt; ssl_certificate_key proxy.key;
         location /ui { proxy_pass ${cluster.url(1)}; }
         location /ops/etcd/ { proxy_pass http://members/ui/; }
+        location /old/ { proxy_pass ${cluster.url(1)}/ui/; proxy_http_version 1.0; }
+        location /new/ { proxy_pass ${cluster.url(1)}/ui/; proxy_http_version 1.1; }
         location /store { proxy_pass ${cluster.url(1)}/ui; }
         location /public/ {
           proxy_pass ${cluster.url(1)}/ui/; proxy_set_header Host $host; proxy_set_header X-Forwarded-Proto $scheme;
@@ -98,4 +100,15 @@ test("other sites and unknown names get no further than without a proxy @nginx",
   await logIn(page);
   await expect(page.getByText("add this host name to --host-whitelist")).toBeVisible();
   expect((await page.goto(`http://other.test:${PLAIN}/public/`)).status()).toBe(421);
+});
+
+test("an export needs a version of HTTP that shows a broken download @nginx", async ({ page }) => {
+  for (const [name, status] of Object.entries({ old: 400, new: 200 })) {
+    await page.goto(`http://127.0.0.1:${PLAIN}/${name}/keys`);
+    await logIn(page);
+    await expect(page.getByRole("heading", { level: 1 })).toContainText("Keys");
+
+    const response = await page.request.get(`http://127.0.0.1:${PLAIN}/${name}/export`);
+    expect([response.status(), (await response.text()).includes("proxy_http_version")]).toEqual([status, name === "old"]);
+  }
 });

@@ -6,7 +6,7 @@
 //! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], `holders`, [`download`] | the data |
 //! | [`changes`], [`history`], [`restore`], `store` | undo, by the code of the crate `key-tools` |
 //! | [`users`], [`login`] | users and roles |
-//! | [`confirm`], `action` | the changes that need a confirmation |
+//! | [`confirm`], `action`, `deletion` | the changes that need a confirmation |
 //! | [`manual`] | the pages of the manual that findings link to |
 //! | [`error_page`] | the page for a problem |
 //! | `layout`, `identity`, `menu`, `table`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, its cluster and member, its menu, tables, the equivalent command, differences, lists of keys, the table of members |
@@ -17,6 +17,7 @@ mod charts;
 pub(crate) mod clients;
 mod command;
 pub(crate) mod confirm;
+mod deletion;
 mod diff;
 pub(crate) mod download;
 pub(crate) mod edit;

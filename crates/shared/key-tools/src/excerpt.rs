@@ -38,7 +38,7 @@ impl<T> Excerpt<T> {
         let revision = step.current.as_ref().map_or(0, |kv| kv.mod_revision);
         let group = match step.kind {
             Kind::Change | Kind::Delete => Group::Lost(Reverse(revision)),
-            Kind::Skip | Kind::Keep => Group::LeftAlone,
+            Kind::Skip | Kind::Keep | Kind::Leased => Group::LeftAlone,
             Kind::Create => Group::Created,
         };
         let lines = self.kinds.entry(step.kind).or_default();

@@ -11,6 +11,7 @@
 pub mod backoff;
 pub mod changes;
 pub mod clients;
+pub mod deletions;
 pub mod differences;
 pub mod excerpt;
 pub mod findings;

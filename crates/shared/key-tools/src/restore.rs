@@ -34,6 +34,8 @@ pub struct Restore {
     pub preview_revision: i64,
     /// Whether a key whose lease has ended returns as a permanent one.
     pub allows_permanent: bool,
+    /// Whether the keys that would be [`Kind::Leased`] are written too.
+    pub includes_leased: bool,
 }
 
 /// What happens to one key.
@@ -59,6 +61,9 @@ pub enum Kind {
     Skip,
     /// An undo leaves the key as it is, because it was changed again.
     Keep,
+    /// The key is left as it is, because the write would take it from its lease, or bring back a
+    /// lock. The client with that lease would not notice.
+    Leased,
 }
 
 /// The steps of a plan, by kind.
@@ -69,6 +74,7 @@ pub struct Counts {
     pub deleted: usize,
     pub skipped: usize,
     pub kept: usize,
+    pub leased: usize,
     /// Of the created and changed keys, those that become permanent.
     pub made_permanent: usize,
     /// Of the deleted keys, those that have a lease: a running client owns them.
@@ -119,6 +125,25 @@ impl Restore {
         let loses_lease = kind != Kind::Skip && lease == 0 && (has_ended || current_lease != 0);
         Some(Step { key: old.key, kind, current, value: old.value, lease, loses_lease })
     }
+
+    /// Leaves a key to the client that has its lease. Whoever names a single key means that key.
+    fn spare_leased(&self, step: Step) -> Step {
+        let current_lease = step.current.as_ref().map_or(0, |kv| kv.lease);
+        let is_leased = match step.kind {
+            Kind::Change | Kind::Delete => current_lease != 0 && step.lease != current_lease,
+            // The key of a lock or an election ends with the ID of its lease.
+            Kind::Create => {
+                step.lease != 0 && step.key.ends_with(format!("/{:x}", step.lease).as_bytes())
+            }
+            Kind::Skip | Kind::Keep | Kind::Leased => false,
+        };
+
+        if !is_leased || self.includes_leased || matches!(self.keys, Selection::Key(_)) {
+            return step;
+        }
+
+        Step { kind: Kind::Leased, lease: current_lease, loses_lease: false, ..step }
+    }
 }
 
 impl<S: Store> Plan<'_, S> {
@@ -141,7 +166,7 @@ impl<S: Store> Plan<'_, S> {
         self.leases.look_up(pairs.iter().map(lease).collect()).await?;
         let steps = pairs.into_iter().filter_map(|pair| {
             let lease_lives = self.leases.lives(lease(&pair));
-            self.restore.step(pair, lease_lives)
+            self.restore.step(pair, lease_lives).map(|step| self.restore.spare_leased(step))
         });
         Ok((keys > 0).then(|| steps.collect()))
     }
@@ -154,7 +179,7 @@ impl Step {
                 Action::Put { value: self.value.clone(), lease: self.lease }
             }
             Kind::Delete => Action::Delete,
-            Kind::Skip | Kind::Keep => return None,
+            Kind::Skip | Kind::Keep | Kind::Leased => return None,
         };
         let guard = Guard::ModRevision(self.current.as_ref().map_or(0, |kv| kv.mod_revision));
         Some(Write { key: self.key.clone(), guard, action })
@@ -169,6 +194,7 @@ impl Counts {
             Kind::Delete => &mut self.deleted,
             Kind::Skip => &mut self.skipped,
             Kind::Keep => &mut self.kept,
+            Kind::Leased => &mut self.leased,
         } += 1;
         let has_lease = step.current.as_ref().is_some_and(|kv| kv.lease != 0);
         self.made_permanent += usize::from(step.loses_lease);

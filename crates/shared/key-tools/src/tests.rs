@@ -15,6 +15,7 @@ use metastore_proto::mvccpb::event::EventType;
 use metastore_proto::mvccpb::{Event, KeyValue};
 
 use crate::changes::{Change, Search};
+use crate::deletions::{LateDeletions, emptied_at};
 use crate::history::{self, revision};
 use crate::restore::{Counts, Restore};
 use crate::store::{Listed, Refusal, Selection, Store};
@@ -107,8 +108,14 @@ impl Model {
     }
 
     async fn plan(&self, keys: Selection, to: i64, allows_permanent: bool) -> (Counts, Vec<Write>) {
-        let (earlier, preview_revision) = (self.list(&keys, to, true), self.data().revision());
-        let mut plan = Restore { keys, preview_revision, allows_permanent }.plan(self, earlier);
+        let preview_revision = self.data().revision();
+        let restore = Restore { keys, preview_revision, allows_permanent, includes_leased: true };
+        self.plan_restore(restore, to).await
+    }
+
+    async fn plan_restore(&self, restore: Restore, to: i64) -> (Counts, Vec<Write>) {
+        let earlier = self.list(&restore.keys, to, true);
+        let mut plan = restore.plan(self, earlier);
         let (mut counts, mut writes) = (Counts::default(), Vec::new());
         while let Some(steps) = plan.next().await.expect("the revision is stored") {
             steps.iter().for_each(|step| counts.add(step));
@@ -200,8 +207,13 @@ impl Store for Model {
         }
         let keys = data.at(0);
         let holds = |compare: &pb::Compare| {
-            let revision = keys.get(&compare.key).map_or(0, |kv| kv.mod_revision);
-            compare.target_union == Some(TargetUnion::ModRevision(revision))
+            let kv = keys.get(&compare.key);
+            match compare.target_union.as_ref().expect("an operand") {
+                TargetUnion::ModRevision(it) => *it == kv.map_or(0, |kv| kv.mod_revision),
+                TargetUnion::Lease(it) => *it == kv.map_or(0, |kv| kv.lease),
+                TargetUnion::Value(it) => kv.is_some_and(|kv| kv.value == *it),
+                other => panic!("the model lacks {other:?}"),
+            }
         };
         if !request.compare.iter().all(holds) {
             return Ok(false);
@@ -300,6 +312,67 @@ async fn a_key_loses_its_lease_only_if_the_plan_says_so() {
         assert_eq!(model.contents(), expected, "{case}");
         assert_eq!((counts.made_permanent, counts.skipped), (made_permanent, skipped), "{case}");
     }
+}
+
+#[tokio::test]
+async fn a_restore_leaves_locks_and_other_leased_keys_to_their_clients() {
+    let model = Model::default();
+    model.data().leases.extend([0xa, 0xb]);
+    let then = [put("color", "blue", 0), put("leader", "a", 0xa), put("lock/a", "", 0xa)];
+    let good = model.data().commit(then.into_iter().chain([put("service", "a", 0xa)]));
+    model.data().commit(["color", "lock/a", "service"].map(delete));
+    model.data().commit([put("leader", "b", 0xb), put("lock/b", "", 0xb)]);
+
+    for (includes_leased, leased, expected) in [
+        (false, 3, "color=blue@0 leader=b@11 lock/b=@11 service=a@10"),
+        (true, 0, "color=blue@0 leader=a@10 lock/a=@10 service=a@10"),
+    ] {
+        let keys = Selection::Prefix(Bytes::new());
+        let preview_revision = model.data().revision();
+        let restore = Restore { keys, preview_revision, allows_permanent: false, includes_leased };
+        let (counts, writes) = model.plan_restore(restore, good).await;
+
+        assert_eq!(model.write(&writes).await.1, Ok(()));
+        assert_eq!((counts.leased, model.contents().as_str()), (leased, expected));
+    }
+}
+
+#[tokio::test]
+async fn the_same_writes_succeed_again_but_revive_no_key_that_was_deleted_since() {
+    let model = Model::default();
+    let keys = Selection::Prefix(Bytes::new());
+    let good = model.data().commit(["a", "b", "c"].map(|key| put(key, "old", 0)));
+    let preview = model.data().commit([delete("a"), delete("b"), put("c", "", 0), put("d", "", 0)]);
+    let (_, mut writes) = model.plan(keys.clone(), good, false).await;
+
+    for _ in 0..2 {
+        let (outcome, _) = model.write(&writes).await;
+        assert_eq!((outcome.written, outcome.rejected.len()), (4, 0));
+        assert_eq!(model.data().revision(), preview + 1);
+    }
+
+    model.data().commit([delete("a")]);
+    let late = LateDeletions::find(&model, &keys.into(), preview, |_| Ok(())).await;
+    let mut outcome = Outcome::default();
+    late.expect("it is stored").reject(&mut writes, &mut outcome);
+
+    assert_eq!(outcome.rejected.iter().map(|(it, _)| text(&it.key)).collect::<Vec<_>>(), ["a"]);
+    assert_eq!(model.write(&writes).await.0.written, 3);
+    assert_eq!(model.contents(), "b=old@0 c=old@0");
+}
+
+#[tokio::test]
+async fn a_prefix_is_emptied_by_the_deletion_of_its_last_key() {
+    let model = Model::default();
+    let keys = Selection::Prefix("a/".into());
+    let seen = model.data().commit(["a/1", "a/2", "a/3", "b"].map(|key| put(key, "", 0)));
+    model.data().commit([delete("a/1")]);
+    assert_eq!(emptied_at(&model, &keys, seen).await, Ok(None));
+
+    let emptied = model.data().commit([delete("a/2"), delete("a/3")]);
+    model.data().commit([put("a/4", "", 0)]);
+    model.data().commit([delete("a/4")]);
+    assert_eq!(emptied_at(&model, &keys, seen).await, Ok(Some(emptied)));
 }
 
 #[tokio::test]

@@ -41,6 +41,8 @@ pub struct Undo {
     pub preview_revision: i64,
     /// Whether a key whose lease has ended returns as a permanent one.
     pub allows_permanent: bool,
+    /// Whether the keys that would be [`Kind::Leased`] are written too.
+    pub includes_leased: bool,
 }
 
 /// `7` or `7-9`, with `1 <= first <= last`.
@@ -206,7 +208,7 @@ impl<S: Store> Plan<'_, S> {
         let Some(Group { mut targets, earlier_revision }) = self.groups.pop() else {
             return Ok(None);
         };
-        let Undo { preview_revision, allows_permanent, .. } = self.undo;
+        let Undo { preview_revision, allows_permanent, includes_leased, .. } = self.undo;
         let store = self.store;
         let keys = range_of(&targets);
         let keys_max = 2 * targets.len() + GROUP_SLACK_KEYS;
@@ -219,8 +221,8 @@ impl<S: Store> Plan<'_, S> {
                 .extend([second, targets].map(|targets| Group { targets, earlier_revision }));
         } else {
             let earlier = earlier_state(store.list(&keys, earlier_revision, true), &mut targets);
-            let plan = Restore { keys, preview_revision, allows_permanent }.plan(store, earlier);
-            self.open = Some(OpenGroup { targets, plan });
+            let restore = Restore { keys, preview_revision, allows_permanent, includes_leased };
+            self.open = Some(OpenGroup { targets, plan: restore.plan(store, earlier) });
         }
         Ok(Some(Vec::new()))
     }

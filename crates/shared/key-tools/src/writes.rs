@@ -2,6 +2,9 @@
 //!
 //! A transaction that is rejected as a whole is split in halves, until the keys that cause it are found. So a conflict does not stop
 //! the other keys, and the limits of the server need not be known.
+//!
+//! A key that was changed to exactly the state of its write counts as written. So the same writes
+//! succeed a second time, and change nothing.
 
 use std::collections::BTreeSet;
 
@@ -109,12 +112,7 @@ fn batches(writes: &[Write]) -> Vec<&[Write]> {
 async fn write_batch<S: Store>(store: &S, batch: &[Write]) -> (Outcome, Result<(), S::Error>) {
     let (mut outcome, mut parts) = (Outcome::default(), vec![batch]);
     while let Some(part) = parts.pop() {
-        let txn = pb::TxnRequest {
-            compare: part.iter().filter_map(Write::compare).collect(),
-            success: part.iter().map(Write::operation).collect(),
-            failure: Vec::new(),
-        };
-        let rejection = match admitted::<S, _, _>(|| store.txn(txn.clone())).await {
+        let rejection = match write_together(store, part).await {
             Ok(true) => {
                 outcome.written += part.len();
                 continue;
@@ -135,7 +133,50 @@ async fn write_batch<S: Store>(store: &S, batch: &[Write]) -> (Outcome, Result<(
     (outcome, Ok(()))
 }
 
+/// Returns whether all keys have the state of their writes afterwards.
+async fn write_together<S: Store>(store: &S, writes: &[Write]) -> Result<bool, S::Error> {
+    let send = async |compare, success| {
+        let txn = pb::TxnRequest { compare, success, failure: Vec::new() };
+        admitted::<S, _, _>(|| store.txn(txn.clone())).await
+    };
+
+    let guards = writes.iter().filter_map(Write::compare).collect();
+    if send(guards, writes.iter().map(Write::operation).collect()).await? {
+        return Ok(true);
+    }
+
+    // One transaction with both lists would have too many conditions.
+    let states: Option<(Vec<_>, Vec<_>)> = writes.iter().map(Write::state).collect();
+    let Some((values, leases)) = states else { return Ok(false) };
+
+    Ok(send(values, Vec::new()).await? && send(leases, Vec::new()).await?)
+}
+
 impl Write {
+    /// The conditions on the value and on the lease that hold after a write with the guard
+    /// [`Guard::ModRevision`].
+    fn state(&self) -> Option<(pb::Compare, pb::Compare)> {
+        let equal = |target: CompareTarget, operand| pb::Compare {
+            key: self.key.clone(),
+            target: target.into(),
+            result: CompareResult::Equal.into(),
+            target_union: Some(operand),
+            ..Default::default()
+        };
+        let has_lease = |lease| equal(CompareTarget::Lease, TargetUnion::Lease(lease));
+
+        match (self.guard, &self.action) {
+            (Guard::ModRevision(_), Action::Put { value, lease }) => Some((
+                equal(CompareTarget::Value, TargetUnion::Value(value.clone())),
+                has_lease(*lease),
+            )),
+            (Guard::ModRevision(_), Action::Delete) => {
+                Some((equal(CompareTarget::Mod, TargetUnion::ModRevision(0)), has_lease(0)))
+            }
+            _ => None,
+        }
+    }
+
     fn bytes(&self) -> usize {
         let value = match &self.action {
             Action::Put { value, .. } | Action::PutKeepingLease { value } => value.len(),

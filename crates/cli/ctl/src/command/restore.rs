@@ -17,6 +17,8 @@ use ctl_core::options::integer;
 use ctl_core::output::{Progress, Unit, shown};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use key_tools::changes::missing_at;
+use key_tools::deletions::LateDeletions;
+use key_tools::readable::Readable;
 use key_tools::restore::{self, Counts, Step};
 use key_tools::store::{Selection, Store as _, is_compacted, newest_revision};
 use key_tools::undo::Revisions;
@@ -48,6 +50,9 @@ pub(crate) struct Restore {
     /// Also restore keys whose lease has ended. They become permanent.
     #[arg(long)]
     allow_permanent: bool,
+    /// Also take keys from the leases that they have now, and bring back the keys of locks.
+    #[arg(long)]
+    include_leased: bool,
     /// Change nothing, and print all changes.
     #[arg(long)]
     dry_run: bool,
@@ -58,8 +63,11 @@ pub(crate) struct Restore {
 /// What a restore or an undo would do.
 struct Preview {
     keys: Selection,
+    /// The parts of `keys` that the steps cover.
+    readable: Readable,
     /// That of the earlier state.
     revision: i64,
+    preview_revision: i64,
     origin: Origin,
     /// What an undo takes back.
     undone: Option<Revisions>,
@@ -113,9 +121,10 @@ impl Restore {
             keys: keys.clone(),
             preview_revision,
             allows_permanent: self.allow_permanent,
+            includes_leased: self.include_leased,
         };
         let mut plan = restore.plan(cluster, kvs);
-        let mut preview = Preview { origin, ..Preview::new(keys, revision) };
+        let mut preview = Preview { origin, ..Preview::new(keys, revision, preview_revision) };
         while let Some(steps) = plan.next().await? {
             preview.add(steps);
         }
@@ -167,10 +176,12 @@ impl Restore {
 }
 
 impl Preview {
-    fn new(keys: Selection, revision: i64) -> Preview {
+    fn new(keys: Selection, revision: i64, preview_revision: i64) -> Preview {
         Preview {
+            readable: keys.clone().into(),
             keys,
             revision,
+            preview_revision,
             origin: Origin::Own,
             undone: None,
             steps: Vec::new(),
@@ -185,9 +196,13 @@ impl Preview {
 
     /// Makes the changes. After an error or a signal, it says how far it came.
     async fn write(&self, context: &Context, cluster: &Cluster) -> Result<(), Failure> {
-        let mut interrupts = Interrupts::catch()?;
-        let writes: Vec<_> = self.steps.iter().filter_map(Step::write).collect();
+        let mut writes: Vec<_> = self.steps.iter().filter_map(Step::write).collect();
         let mut outcome = Outcome::default();
+        LateDeletions::find(cluster, &self.readable, self.preview_revision, |_| Ok(()))
+            .await?
+            .reject(&mut writes, &mut outcome);
+
+        let mut interrupts = Interrupts::catch()?;
         let progress = Progress::new("write", Unit::Items("keys"), writes.len() as u64);
         let writing = outcome.write(cluster, &writes, Order::Any, |done| progress.add(done as u64));
         let written = tokio::select! {

@@ -81,7 +81,9 @@ impl User {
                     Some(("", _)) => {
                         return Err(Failure::arguments("empty user name is not allowed"));
                     }
-                    Some((name, password)) => (name.to_owned(), nonempty(context, password.into())?),
+                    Some((name, password)) => {
+                        (name.to_owned(), nonempty(context, password.into())?)
+                    }
                     None => (name.clone(), read_password(context, &name, interactive)?),
                 };
                 let line = format!("User {name} created");

@@ -59,8 +59,9 @@ pub(super) fn choose(
         let is_foreign = is_other_cluster(&chosen, variables)
             || (name == NO_CONTEXT && has(variables, ADDRESS) && !has(flags, ADDRESS));
         if is_foreign && has(variables, KEYSPACE) && !has(&chosen, KEYSPACE) {
-            let failure =
-                Failure::arguments("ETCDCTL_KEYSPACE belongs to other endpoints than the context's");
+            let failure = Failure::arguments(
+                "ETCDCTL_KEYSPACE belongs to other endpoints than the context's",
+            );
             return Err(failure.advise("Pass `--keyspace`, or unset ETCDCTL_KEYSPACE."));
         }
         add(&mut chosen, variables, is_foreign);

@@ -156,6 +156,7 @@ impl KeyspaceApi {
         // A tenant cannot renew the token of the host, who logs in again.
         let is_own = published.definition.is_some() == self.tenancy.is_some();
         if is_own
+            && token.is_renewed
             && stored.ttl_ms - left_ms.min(stored.ttl_ms)
                 >= stored.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME
         {

@@ -18,6 +18,8 @@ pub(crate) const SESSION_PREFIX: &str = "session:";
 pub struct Token {
     text: Box<[u8]>,
     digest: OnceLock<[u8; 32]>,
+    /// Whether this use extends the life of a simple token.
+    pub(crate) is_renewed: bool,
 }
 
 /// The first token that a connection has sent.
@@ -28,7 +30,12 @@ impl Token {
     /// A text that is too long is replaced with one that is never valid.
     pub fn new(text: &[u8]) -> Token {
         let text = if text.len() <= TOKEN_BYTES_MAX { text } else { b"too long" };
-        Token { text: text.into(), digest: OnceLock::new() }
+        Token { text: text.into(), digest: OnceLock::new(), is_renewed: true }
+    }
+
+    /// For a request that nobody has asked for, such as that of a page that refreshes itself.
+    pub fn without_renewal(text: &[u8]) -> Token {
+        Token { is_renewed: false, ..Token::new(text) }
     }
 
     pub(crate) fn text(&self) -> &[u8] {

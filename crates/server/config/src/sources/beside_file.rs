@@ -14,7 +14,8 @@ const PROTECTIONS: [&str; 3] = ["encryption-", "require-auth", "audit-log"];
 
 /// Rejects the first setting of MetaStore that the file would override.
 pub(crate) fn check(arguments: &Arguments, variables: &Variables) -> Result<(), InvalidConfig> {
-    let own_flags = arguments.iter().filter_map(|(name, _)| flags::find(name)).filter(|it| is_own(it));
+    let own_flags =
+        arguments.iter().filter_map(|(name, _)| flags::find(name)).filter(|it| is_own(it));
     let own_flags = own_flags.map(|flag| (format!("--{}", flag.name), flag));
 
     let set_variables = variables.iter().filter(|(_, value)| !value.is_empty());
@@ -23,7 +24,9 @@ pub(crate) fn check(arguments: &Arguments, variables: &Variables) -> Result<(), 
     own_flags
         .chain(own_variables)
         .find(|(_, flag)| !COMMAND_LINE_ONLY.contains(&flag.name))
-        .map_or(Ok(()), |(setting, flag)| Err(InvalidConfig::BesideFile { setting, key: flag.name }))
+        .map_or(Ok(()), |(setting, flag)| {
+            Err(InvalidConfig::BesideFile { setting, key: flag.name })
+        })
 }
 
 fn is_own(flag: &Flag) -> bool {

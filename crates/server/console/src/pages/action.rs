@@ -1,13 +1,15 @@
 //! The changes that need a confirmation: what each would do, why it is refused, and its call.
 
+use api::EtcdError;
+use key_tools::store::{Selection, Store as _};
 use maud::{Markup, html};
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::request_op::Request;
+use metastore_proto::metastore::v1::region_member::Role;
 
 use super::command::Command;
 use super::layout::count;
 use super::members::{self, Members, is_voter};
-use super::{edit, leases, listing};
+use super::{deletion, leases, listing};
 use crate::{Problem, Result, Visit};
 
 /// The parameters of the visit say what it applies to.
@@ -29,20 +31,14 @@ pub(crate) enum MemberAction {
 }
 
 pub(crate) struct Plan {
-    pub(crate) title: &'static str,
     pub(crate) subject: String,
     pub(crate) effect: String,
     pub(crate) command: Command,
 }
 
 impl Plan {
-    fn new(
-        title: &'static str,
-        subject: impl Into<String>,
-        effect: impl Into<String>,
-        command: Command,
-    ) -> Plan {
-        Plan { title, subject: subject.into(), effect: effect.into(), command }
+    fn new(subject: impl Into<String>, effect: impl Into<String>, command: Command) -> Plan {
+        Plan { subject: subject.into(), effect: effect.into(), command }
     }
 }
 
@@ -64,6 +60,24 @@ impl Action {
                 ));
             }
         })
+    }
+
+    pub(crate) fn title(self, visit: &Visit) -> &'static str {
+        match self {
+            Action::Delete => visit.t("Delete", "删除"),
+            Action::DeletePrefix => visit.t("Delete all", "全部删除"),
+            Action::Revoke => visit.t("Revoke", "撤销"),
+            Action::Compact => visit.t("Compact", "压缩"),
+            Action::Add => visit.t("Add", "添加"),
+            Action::Member(MemberAction::Promote) => visit.t("Promote", "提升"),
+            Action::Member(MemberAction::Remove) => visit.t("Remove", "移除"),
+            Action::Member(MemberAction::MoveLeader) => visit.t("Make leader", "设为领导者"),
+        }
+    }
+
+    /// Whether the parameter `revision` is the one at which the visitor has seen its keys.
+    pub(crate) fn deletes_keys(self) -> bool {
+        matches!(self, Action::Delete | Action::DeletePrefix | Action::Revoke)
     }
 
     pub(crate) fn is_destructive(self) -> bool {
@@ -89,24 +103,14 @@ impl Action {
             "下次压缩之前，历史中仍保留被删除的内容。",
         );
         Ok(match self {
-            Action::Delete => Plan::new(
-                visit.t("Delete", "删除"),
-                name,
-                until_compaction,
-                Command::new("del").operand(&key),
-            ),
+            Action::Delete => Plan::new(name, until_compaction, Command::new("del").operand(&key)),
             Action::DeletePrefix => {
-                let keys = count(listing::count(visit, &key, false).await?);
+                let keys = count(seen_count(visit).await?);
                 let effect = visit.t(
                     format!("Keys with this prefix: {keys}. {until_compaction}"),
                     format!("此前缀下有 {keys} 个键。{until_compaction}"),
                 );
-                Plan::new(
-                    visit.t("Delete all", "全部删除"),
-                    name,
-                    effect,
-                    Command::new("del --prefix").operand(&key),
-                )
+                Plan::new(name, effect, Command::new("del --prefix").operand(&key))
             }
             Action::Revoke => {
                 let (keys, id) = (count(leases::find(visit).await?.keys.len()), visit.text("id"));
@@ -114,28 +118,18 @@ impl Action {
                     format!("Keys that are deleted with it: {keys}. Its owner loses its locks. This cannot be undone."),
                     format!("将同时删除 {keys} 个键，其持有者会失去所持的锁。此操作无法撤销。"),
                 );
-                Plan::new(
-                    visit.t("Revoke", "撤销"),
-                    id,
-                    effect,
-                    Command::new("lease revoke").operand(id),
-                )
+                Plan::new(id, effect, Command::new("lease revoke").operand(id))
             }
             Action::Compact => {
                 if revision(visit)? > visit.api.header().revision {
-                    return Err(api::EtcdError::FutureRevision.into());
+                    return Err(EtcdError::FutureRevision.into());
                 }
                 let revision = revision(visit)?.to_string();
                 let effect = visit.t(
                     "The history before this revision is deleted, and watchers that need it must list again. This cannot be undone.",
                     "此修订号之前的历史将被删除，依赖它的监听器必须重新读取。此操作无法撤销。",
                 );
-                Plan::new(
-                    visit.t("Compact", "压缩"),
-                    &revision,
-                    effect,
-                    Command::new("compaction").operand(&revision),
-                )
+                Plan::new(&revision, effect, Command::new("compaction").operand(&revision))
             }
             Action::Add => {
                 let role =
@@ -147,7 +141,7 @@ impl Action {
                     "The next page shows the flags to start it with.",
                     "下一页会显示启动它所需的参数。",
                 );
-                Plan::new(visit.t("Add", "添加"), visit.text("name"), effect, command)
+                Plan::new(visit.text("name"), effect, command)
             }
             Action::Member(action) => action.plan(visit, &Members::ask(visit).await?)?,
         })
@@ -158,28 +152,14 @@ impl Action {
         let (api, caller, key) = (&visit.api, &visit.caller, visit.bytes("key"));
         match self {
             Action::Delete => {
-                let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
-                    key: key.clone(),
-                    ..Default::default()
-                });
-                let deleted_at = edit::if_unchanged(visit, &key, revision(visit)?, delete).await?;
-                let changed = visit.t("Somebody has changed this key meanwhile, so it was not deleted. Look at it again.", "此键已被他人修改，因此未删除。请重新查看。");
-                return Ok(link_to_past(
-                    visit,
-                    "key",
-                    "key",
-                    deleted_at.ok_or_else(|| Problem::refused(changed))?,
-                ));
+                return deletion::run(visit, &Selection::Key(key), revision(visit)?).await;
             }
             Action::DeletePrefix => {
-                let pb::RangeRequest { key, range_end, .. } = listing::with_prefix(&key);
-                let deleted = api
-                    .delete_range(caller, pb::DeleteRangeRequest { key, range_end, prev_kv: false })
-                    .await?;
-                return Ok(link_to_past(visit, "keys", "prefix", deleted.header.revision));
+                return deletion::run(visit, &Selection::Prefix(key), revision(visit)?).await;
             }
             Action::Add => return add(visit).await,
             Action::Revoke => {
+                check_keys_of_lease(visit).await?;
                 api.lease_revoke(caller, pb::LeaseRevokeRequest { id: visit.id()?.cast_signed() })
                     .await?;
             }
@@ -215,6 +195,30 @@ impl Action {
         }
         Ok(html! {})
     }
+
+    /// The result of [`Action::run`], if `problem` only means that the change has been made.
+    pub(crate) async fn earlier_result(self, visit: &Visit, problem: &Problem) -> Option<Markup> {
+        let is_made = match self {
+            // A deletion finds its earlier result itself.
+            Action::Delete | Action::DeletePrefix => false,
+            Action::Revoke => !visit.has_lease(visit.id().ok()?.cast_signed()).await.ok()?,
+            Action::Compact => matches!(problem, Problem::Api(EtcdError::Compacted)),
+            Action::Add => return added_earlier(visit, &Members::ask(visit).await.ok()?),
+            Action::Member(action) => {
+                let id = visit.id().ok()?;
+                let members = Members::ask(visit).await.ok()?;
+                let member = members.0.members.iter().find(|member| member.id == id);
+
+                match action {
+                    MemberAction::Promote => member.is_some_and(is_voter),
+                    MemberAction::Remove => member.is_none(),
+                    MemberAction::MoveLeader => members.0.leader == id,
+                }
+            }
+        };
+
+        is_made.then(|| html! {})
+    }
 }
 
 impl MemberAction {
@@ -243,19 +247,15 @@ impl MemberAction {
             format!("之后可承受 {spare} 个投票者故障。"),
         );
         Ok(match self {
-            MemberAction::Promote => Plan::new(
-                visit.t("Promote", "提升"),
-                name,
-                after,
-                Command::new("member promote").operand(id),
-            ),
+            MemberAction::Promote => {
+                Plan::new(name, after, Command::new("member promote").operand(id))
+            }
             MemberAction::Remove => {
                 let effect = visit.t(
                     "The member stops, and cannot return with its data. This cannot be undone. ",
                     "该成员将停止，且无法带着原有数据重新加入。此操作无法撤销。",
                 );
                 Plan::new(
-                    visit.t("Remove", "移除"),
                     name,
                     format!("{effect}{after}"),
                     Command::new("member remove").operand(id),
@@ -269,7 +269,6 @@ impl MemberAction {
                 // The command works only at the leader.
                 let endpoint = leader.and_then(|leader| leader.client_urls.first()).cloned();
                 Plan::new(
-                    visit.t("Make leader", "设为领导者"),
                     name,
                     visit.t("Writes pause for a moment.", "写入会短暂暂停。"),
                     Command::new("move-leader").operand(id).sent_to(endpoint),
@@ -290,35 +289,84 @@ fn is_standby(visit: &Visit) -> bool {
     visit.text("role") == "standby"
 }
 
-fn link_to_past(visit: &Visit, page: &str, parameter: &str, deleted_at: i64) -> Markup {
-    let before = (deleted_at - 1).to_string();
-    let (key, revision) = (visit.text("key"), deleted_at.to_string());
-    let past = visit.link(page, &[(parameter, key), ("at", &before)]);
-    let undo = visit.link("restore", &[("undo", &revision), (parameter, key), ("deletions", "on")]);
-    html! { p.actions {
-        a href=(past) { (visit.t("See what was deleted", "查看被删除的内容")) }
-        a href=(undo) { (visit.t("Undo", "撤销")) }
-    } }
+/// The keys with the prefix at the revision of the question, or now if that is compacted.
+async fn seen_count(visit: &Visit) -> Result<i64> {
+    let prefix = visit.bytes("key");
+    let revision = revision(visit)?;
+
+    let seen = pb::RangeRequest { revision, count_only: true, ..listing::with_prefix(&prefix) };
+    match visit.range(seen).await {
+        Err(Problem::Api(EtcdError::Compacted)) => listing::count(visit, &prefix, false).await,
+        response => Ok(response?.count),
+    }
+}
+
+/// Fails if the lease has a key that was created after the question. Clients may reuse an ID.
+async fn check_keys_of_lease(visit: &Visit) -> Result<()> {
+    let seen = revision(visit)?;
+
+    for key in leases::find(visit).await?.keys {
+        let read =
+            pb::RangeRequest { key, keys_only: true, serializable: true, ..Default::default() };
+        if visit.range(read).await?.kvs.iter().any(|kv| kv.create_revision > seen) {
+            return Err(outdated(visit));
+        }
+    }
+
+    Ok(())
+}
+
+pub(super) fn outdated(visit: &Visit) -> Problem {
+    Problem::refused(visit.t(
+        "This would not do what the question said, because something has changed since. Nothing was done. Look at it again.",
+        "确认之后情况已有变化，此操作的效果将与所述不同。未执行任何操作。请重新查看。",
+    ))
 }
 
 async fn add(visit: &Visit) -> Result<Markup> {
-    let (name, url) = (visit.text("name"), visit.text("url"));
+    let url = visit.text("url");
     let request = pb::MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: true };
     let added = match is_standby(visit) {
         true => visit.cluster.standby_add(&visit.api, &visit.caller, request).await?.outcome,
         false => visit.cluster.member_add(&visit.api, &visit.caller, request).await?.outcome,
     };
-    let peers = added.members.iter().flat_map(|member| {
-        let name = if member.id == added.member.id { name } else { &member.name };
-        member.peer_urls.iter().map(move |url| format!("{name}={url}"))
-    });
+
+    let others = added.members.iter().filter(|member| member.id != added.member.id);
+    Ok(start_flags(visit, others.flat_map(|it| peers(&it.name, &it.peer_urls)).collect()))
+}
+
+/// The result of [`add`], if the member is there as the form asks.
+fn added_earlier(visit: &Visit, members: &Members) -> Option<Markup> {
+    let role = if is_standby(visit) { Role::Standby } else { Role::Learner };
+    let all = || members.0.members.iter();
+    let added = all().find(|member| {
+        let has_name = member.name.is_empty() || member.name == visit.text("name");
+        has_name && member.role() == role && member.peer_urls == [visit.text("url")]
+    })?;
+
+    let others = all().filter(|member| member.id != added.id);
+    Some(start_flags(visit, others.flat_map(|it| peers(&it.name, &it.peer_urls)).collect()))
+}
+
+/// The entries of a member in `--initial-cluster`.
+fn peers(name: &str, urls: &[String]) -> impl Iterator<Item = String> {
+    urls.iter().map(move |url| format!("{name}={url}"))
+}
+
+/// `peers` has the entries of the other members.
+fn start_flags(visit: &Visit, mut peers: Vec<String>) -> Markup {
+    let name = visit.text("name");
+    let url = visit.text("url");
+    peers.push(format!("{name}={url}"));
+    peers.sort();
+
     let command = Command::new("metastore")
         .flag("name", name)
-        .flag("initial-cluster", &peers.collect::<Vec<_>>().join(","))
+        .flag("initial-cluster", &peers.join(","))
         .flag("initial-advertise-peer-urls", url)
         .flag("initial-cluster-state", "existing");
-    Ok(html! {
+    html! {
         p { (visit.t("Start it with these flags, and with its own addresses and data directory:", "请使用以下参数，以及它自己的地址和数据目录启动它：")) }
         (command.show_alone(visit))
-    })
+    }
 }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream::try_unfold;
-use http::header;
+use http::{Version, header};
 use key_tools::json_line::JsonLine;
 use tonic::Status;
 
@@ -22,6 +22,16 @@ fn file(name: &str, body: Body) -> Response {
     (headers, body).into_response()
 }
 
+/// HTTP/1.0 ends a body of unknown length by closing the connection, which an error does too.
+fn check_version(visit: &Visit) -> Result<()> {
+    let why = visit.t(
+        "The proxy uses HTTP/1.0, with which a download that breaks off looks complete. For nginx, set proxy_http_version 1.1.",
+        "代理使用的是 HTTP/1.0，中断的下载会看起来像是完整的。如果使用 nginx，请设置 proxy_http_version 1.1。",
+    );
+
+    (visit.version > Version::HTTP_10).then_some(()).ok_or_else(|| Problem::invalid(why))
+}
+
 pub(crate) async fn value(visit: &Visit) -> Result<Response> {
     let kv = listing::get(visit, &visit.bytes("key"), visit.revision()?).await?;
     let kv =
@@ -31,6 +41,8 @@ pub(crate) async fn value(visit: &Visit) -> Result<Response> {
 
 /// The lines that `metastorectl import` reads.
 pub(crate) async fn export(visit: &Visit) -> Result<Response> {
+    check_version(visit)?;
+
     let scope =
         Scope { prefix: visit.bytes("prefix"), start: Bytes::new(), revision: visit.revision()? };
     let lines = try_unfold(Some(scope.open(visit).await?), async |list| {
@@ -45,6 +57,8 @@ pub(crate) async fn export(visit: &Visit) -> Result<Response> {
 }
 
 pub(crate) async fn snapshot(visit: &Visit) -> Result<Response> {
+    check_version(visit)?;
+
     let parts = try_unfold(visit.api.snapshot(&visit.caller).await?, async |mut reader| {
         Ok::<_, Status>(reader.next().await?.map(|part| (part.bytes, reader)))
     });

@@ -4,6 +4,9 @@
 //! form ─▶ review: the difference ─▶ save, if the key still has the revision of the review
 //!   ▲────────────────────────────────┘ otherwise, and after any error: the form again, with the text of the visitor
 //! ```
+//!
+//! The URL of the form names the version that the visitor has opened. After Back, a browser fetches
+//! the form again and fills in the earlier text, which must not pass for an edit of a newer version.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -32,6 +35,8 @@ struct Draft {
     notation: Notation,
     /// The revision of the version that it replaces; 0 for a new key.
     base: i64,
+    /// Whether the last version that the visitor has seen had a lease.
+    had_lease: bool,
 }
 
 /// What the page shows above the form.
@@ -47,7 +52,8 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let key = visit.bytes("key");
     if key.is_empty() {
         let key = visit.text("prefix").to_owned();
-        let draft = Draft { key, text: String::new(), notation: Notation::Lf, base: 0 };
+        let draft =
+            Draft { key, text: String::new(), notation: Notation::Lf, base: 0, had_lease: false };
         return Ok(form(visit, &draft, &Review::default()));
     }
     if visit.has("restore") {
@@ -56,6 +62,12 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         return Ok(layout::redirect(&visit.link("restore", &parameters)));
     }
     let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+    let Some(base) = visit.number("base")? else {
+        let base = current.mod_revision.to_string();
+        let leased = if current.lease == 0 { "" } else { "yes" };
+        return Ok(layout::redirect(&visit.link_here(&[("base", &base), ("leased", leased)])));
+    };
+
     let value = current.value;
     if is_secret(&value) && !visit.shows_secrets() {
         return Ok(ask_for_secret(visit));
@@ -65,9 +77,16 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         key: escape(&key),
         text: notation.write(&value),
         notation,
-        base: current.mod_revision,
+        base,
+        had_lease: visit.has("leased"),
     };
-    Ok(form(visit, &draft, &Review::default()))
+
+    let outdated = visit.t(
+        "Somebody has changed this key since you opened it. The review shows what saving would replace.",
+        "您打开此键后，它已被他人修改。预览会显示保存后将被替换的内容。",
+    );
+    let problem = (base != current.mod_revision).then(|| Problem::new(StatusCode::OK, outdated));
+    Ok(form(visit, &draft, &Review { problem, difference: None }))
 }
 
 /// The form would show the contents.
@@ -92,6 +111,7 @@ pub(crate) async fn submit(visit: &Visit) -> Response {
         text: visit.text("text").to_owned(),
         notation: notation("written").unwrap_or(chosen),
         base: visit.text("base").parse().unwrap_or(0),
+        had_lease: visit.text("leased") == "yes",
     };
     match review_or_save(visit, &mut draft, chosen).await {
         Ok(None) => layout::redirect(&visit.link("key", &[("key", &draft.key)])),
@@ -101,6 +121,11 @@ pub(crate) async fn submit(visit: &Visit) -> Response {
 }
 
 impl Draft {
+    /// The key had a lease and is gone, so saving creates it without one.
+    fn becomes_permanent(&self) -> bool {
+        self.base == 0 && self.had_lease
+    }
+
     fn value(&self, visit: &Visit) -> Result<Bytes> {
         let not_hex = visit.t(
             "Hex needs two digits for each byte, such as 0a ff.",
@@ -141,7 +166,8 @@ async fn review_or_save(
     }
     visit.check_writable()?;
     let (key, value) = (Bytes::from(unescape(&draft.key)), draft.value(visit)?);
-    if visit.text("step") == "save" && !is_converted {
+    let is_saving = visit.text("step") == "save" && !is_converted;
+    if is_saving {
         // The key keeps its lease.
         let put = pb::PutRequest {
             key: key.clone(),
@@ -149,11 +175,20 @@ async fn review_or_save(
             ignore_lease: draft.base != 0,
             ..Default::default()
         };
-        if if_unchanged(visit, &key, draft.base, Request::RequestPut(put)).await?.is_some() {
+        if put_if_unchanged(visit, put, draft.base).await? {
             return Ok(None);
         }
     }
     let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+
+    // The first of two equal forms has saved it.
+    let is_saved = current.mod_revision > draft.base
+        && current.value == value
+        && (draft.base != 0 || current.lease == 0);
+    if is_saving && is_saved {
+        return Ok(None);
+    }
+
     if current.mod_revision != 0 && draft.base == 0 && !visit.has("key") {
         let why = visit.t(
             "This key exists already. Choose another name, or edit it on its page.",
@@ -164,6 +199,9 @@ async fn review_or_save(
     let problem =
         (current.mod_revision != draft.base).then(|| conflict(visit, draft.base, &current));
     draft.base = current.mod_revision;
+    if current.mod_revision != 0 {
+        draft.had_lease = current.lease != 0;
+    }
     let command =
         Command::new(if current.lease == 0 { "put" } else { "put --ignore-lease" }).operand(&key);
     let command = match value.len() > COMMAND_VALUE_BYTES_MAX || value.contains(&0) {
@@ -171,6 +209,10 @@ async fn review_or_save(
         false => command.operand(&value),
     };
     let difference = html! {
+        @if draft.becomes_permanent() { p #permanent .notice { (visit.t(
+            "This key had a lease, and has ended or was deleted. If you save it, it never expires.",
+            "此键原有租约，现已过期或被删除。如果保存，它将永不过期。",
+        )) } }
         (damage_warning(visit, &current.value, &value))
         (diff::show(visit, &current.value, &value))
         (command.show(visit))
@@ -207,24 +249,19 @@ fn conflict(visit: &Visit, base: i64, current: &KeyValue) -> Problem {
     Problem::refused(format!("{what}{next}"))
 }
 
-/// Runs `request` if the key was last changed at `revision`. Returns the new revision, or `None` if it was not.
-pub(crate) async fn if_unchanged(
-    visit: &Visit,
-    key: &Bytes,
-    revision: i64,
-    request: Request,
-) -> Result<Option<i64>> {
+/// Returns whether the key was last changed at `revision`, and so was written.
+async fn put_if_unchanged(visit: &Visit, put: pb::PutRequest, revision: i64) -> Result<bool> {
     let compare = pb::Compare {
-        key: key.clone(),
+        key: put.key.clone(),
         result: CompareResult::Equal.into(),
         target: CompareTarget::Mod.into(),
         target_union: Some(TargetUnion::ModRevision(revision)),
         ..Default::default()
     };
-    let success = vec![pb::RequestOp { request: Some(request) }];
+    let success = vec![pb::RequestOp { request: Some(Request::RequestPut(put)) }];
+
     let txn = pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() };
-    let outcome = visit.api.txn(&visit.caller, txn).await?.outcome;
-    Ok(outcome.succeeded.then_some(outcome.revision.0))
+    Ok(visit.api.txn(&visit.caller, txn).await?.outcome.succeeded)
 }
 
 fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
@@ -253,6 +290,7 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
             (layout::proof(visit))
             input type="hidden" name="written" value=(draft.notation.name());
             input type="hidden" name="base" value=(draft.base);
+            input type="hidden" name="leased" value=(if draft.had_lease { "yes" } else { "no" });
             div.fields {
                 label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[visit.has("key")] autofocus[!visit.has("key")]; }
                 label { (visit.t("Notation", "表示法")) select name="notation" { @for notation in Notation::ALL {
@@ -264,7 +302,9 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
             textarea #text name="text" rows="16" spellcheck="false" autofocus[!is_new && review.difference.is_none()] { "\n" (draft.text) }
             p.actions {
                 button.primary[review.difference.is_none()] name="step" value="review" { (visit.t("Review", "预览更改")) }
-                @if review.difference.is_some() { button.primary name="step" value="save" { (visit.t("Save", "保存")) } }
+                @if review.difference.is_some() { button.primary name="step" value="save" {
+                    @if draft.becomes_permanent() { (visit.t("Save as a permanent key", "保存为永久键")) } @else { (visit.t("Save", "保存")) }
+                } }
                 // `console.js` presses it. Without scripts, a review converts the text too.
                 button name="step" value="convert" formnovalidate hidden {}
                 a href=(back) { (visit.t("Cancel", "取消")) }

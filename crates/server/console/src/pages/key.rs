@@ -20,6 +20,7 @@ const VERSIONS_BYTES_MAX: usize = 512 << 10;
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let (tree, key) = (Tree::of(visit)?, visit.bytes("key"));
     let name = escape(&key);
+    let before_read = visit.api.header().revision;
     let Some(kv) = listing::get(visit, &key, tree.revision).await? else {
         let content = html! {
             (tree.path(&key))
@@ -38,8 +39,9 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             layout::page(visit, &name, content),
         ));
     };
-    let (history, revision) =
-        (history(visit, &kv, tree.revision == 0).await?, kv.mod_revision.to_string());
+    let history = history(visit, &kv, tree.revision == 0).await?;
+    // A revision at which the key had this version, and that is unlikely to be compacted.
+    let revision = kv.mod_revision.max(before_read).to_string();
     let content = html! {
         (tree.path(&key))
         div.title {

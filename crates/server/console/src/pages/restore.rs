@@ -6,6 +6,7 @@ use api::limits::memory_budget::MemoryReservation;
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
+use key_tools::deletions::LateDeletions;
 use key_tools::excerpt::Excerpt;
 use key_tools::readable::Readable;
 use key_tools::restore::{self, Counts, Kind, Restore, Step};
@@ -28,6 +29,7 @@ struct Request {
     /// That of the earlier state.
     revision: i64,
     allows_permanent: bool,
+    includes_leased: bool,
     /// What an undo takes back.
     undone: Option<Revisions>,
     only_deletions: bool,
@@ -77,19 +79,40 @@ impl Request {
             None => keys.clone().into(),
         };
         let (allows_permanent, only_deletions) = (visit.has("permanent"), visit.has("deletions"));
-        Ok(Request { keys, revision, allows_permanent, undone, only_deletions, readable })
+        let includes_leased = visit.has("leased");
+        Ok(Request {
+            keys,
+            revision,
+            allows_permanent,
+            includes_leased,
+            undone,
+            only_deletions,
+            readable,
+        })
     }
 
     async fn plan<'a>(&self, visit: &'a Visit, preview_revision: i64) -> Result<Plan<'a>> {
-        let Request { allows_permanent, only_deletions, .. } = *self;
+        let Request { allows_permanent, includes_leased, only_deletions, .. } = *self;
         let Some(revisions) = self.undone else {
-            let restore = Restore { keys: self.keys.clone(), preview_revision, allows_permanent };
+            let restore = Restore {
+                keys: self.keys.clone(),
+                preview_revision,
+                allows_permanent,
+                includes_leased,
+            };
             return Ok(Plan::Restore(
                 restore.plan(visit, visit.list(&self.keys, self.revision, true)),
             ));
         };
         let (keys, mut memory) = (self.readable.clone(), visit.caller.memory().take()?);
-        let undo = Undo { revisions, keys, only_deletions, preview_revision, allows_permanent };
+        let undo = Undo {
+            revisions,
+            keys,
+            only_deletions,
+            preview_revision,
+            allows_permanent,
+            includes_leased,
+        };
         let charge = |bytes: usize| memory.charge(bytes as u64).map_err(Problem::from);
         let plan = undo.plan(visit, charge).await?;
         Ok(Plan::Undo { plan, _memory: memory })
@@ -136,13 +159,18 @@ impl Request {
 
     fn command(&self) -> Command {
         let permanent = if self.allows_permanent { " --allow-permanent" } else { "" };
+        let leased = if self.includes_leased { " --include-leased" } else { "" };
         let deletions = if self.only_deletions { " --deletions" } else { "" };
         let command = match (self.undone, &self.keys) {
-            (Some(revisions), _) => Command::new(format!("undo{deletions}{permanent} {revisions}")),
+            (Some(revisions), _) => {
+                Command::new(format!("undo{deletions}{permanent}{leased} {revisions}"))
+            }
             (None, Selection::Key(_)) => {
                 Command::new(format!("restore{permanent}")).at(self.revision)
             }
-            (None, _) => Command::new(format!("restore --prefix{permanent}")).at(self.revision),
+            (None, _) => {
+                Command::new(format!("restore --prefix{permanent}{leased}")).at(self.revision)
+            }
         };
         command.operand(self.keys.name())
     }
@@ -222,6 +250,13 @@ fn summary(visit: &Visit, request: &Request, counts: Counts) -> Markup {
                 (visit.t("Restore them as permanent keys", "将它们恢复为永久键"))
             }
         } }
+        @if counts.leased > 0 { p.notice {
+            (visit.t("Keys that are left to the client that has their lease, such as locks: ", "留给持有租约的客户端而不恢复的键（例如锁）："))
+            (count(counts.leased)) (visit.t(". ", "。"))
+            a href=(visit.link_here(&[("leased", "yes"), ("at", &revision.to_string())])) {
+                (visit.t("Include these keys", "包含这些键"))
+            }
+        } }
         @if counts.made_permanent > 0 { p.notice {
             (visit.t("Keys that have no lease afterwards, and so are permanent: ", "恢复后没有租约、成为永久键的键："))
             (count(counts.made_permanent))
@@ -240,6 +275,7 @@ fn row(visit: &Visit, step: &Step) -> Markup {
         Kind::Delete => ("badge bad", visit.t("delete", "删除")),
         Kind::Skip => ("badge", visit.t("lease ended", "租约已结束")),
         Kind::Keep => ("badge", visit.t("changed again", "已再次修改")),
+        Kind::Leased => ("badge", visit.t("belongs to a lease", "属于租约")),
     };
     html! { tr { td { span class=(class) { (text) } } td { (key_link(visit, &step.key)) } } }
 }
@@ -252,12 +288,19 @@ pub(crate) async fn submit(visit: &Visit) -> Result<Response> {
     let request = Request::of(visit).await?;
     let preview_revision = visit.number::<i64>("preview")?.filter(|revision| *revision > 0);
     let unseen = || Problem::invalid(visit.t("Open the preview first.", "请先打开预览。"));
-    let mut plan = request.plan(visit, preview_revision.ok_or_else(unseen)?).await?;
+    let preview_revision = preview_revision.ok_or_else(unseen)?;
+    let mut plan = request.plan(visit, preview_revision).await?;
+
+    let mut memory = visit.caller.memory().take()?;
+    let charge = |bytes: usize| memory.charge(bytes as u64).map_err(Problem::from);
+    let deletions = LateDeletions::find(visit, &request.readable, preview_revision, charge).await?;
+
     let (mut outcome, mut rejected, mut listed) = (Outcome::default(), 0, Vec::new());
     let result: Result<()> = async {
         while let Some(steps) = plan.next().await? {
             steps.iter().try_for_each(|step| request.check(visit, step))?;
-            let writes: Vec<_> = steps.iter().filter_map(Step::write).collect();
+            let mut writes: Vec<_> = steps.iter().filter_map(Step::write).collect();
+            deletions.reject(&mut writes, &mut outcome);
             outcome.write(visit, &writes, Order::Any, |_| ()).await?;
             rejected += outcome.rejected.len();
             let rows =

@@ -37,11 +37,14 @@ impl LocalSessions {
     }
 
     /// A login ends when it has been unused for `ttl`.
-    pub(crate) fn find(&self, cookie: &str, ttl: Duration) -> Option<LocalSession> {
+    pub(crate) fn find(&self, cookie: &str, ttl: Duration, is_use: bool) -> Option<LocalSession> {
         let mut sessions = self.0.lock();
         let entry = sessions.get_mut(cookie)?;
-        if std::mem::replace(&mut entry.last_used, Instant::now()).elapsed() >= ttl {
+        if entry.last_used.elapsed() >= ttl {
             entry.session = LocalSession::LoggedOut;
+        }
+        if is_use {
+            entry.last_used = Instant::now();
         }
         Some(entry.session.clone())
     }
@@ -49,13 +52,16 @@ impl LocalSessions {
 
 #[test]
 fn an_unused_login_ends_for_good_and_the_number_of_sessions_is_limited() {
-    let (sessions, hour) = (LocalSessions::default(), Duration::from_secs(3600));
+    let (sessions, hour, true) = (LocalSessions::default(), Duration::from_secs(3600));
     let login = LocalSession::LoggedIn(Identity::ANONYMOUS);
     sessions.insert("a".to_owned(), login.clone());
-    assert_eq!([sessions.find("a", hour), sessions.find("b", hour)], [Some(login), None]);
+    assert_eq!(
+        [sessions.find("a", hour, true), sessions.find("b", hour, true)],
+        [Some(login), None]
+    );
     for ttl in [Duration::ZERO, hour] {
-        assert_eq!(sessions.find("a", ttl), Some(LocalSession::LoggedOut));
+        assert_eq!(sessions.find("a", ttl, true), Some(LocalSession::LoggedOut));
     }
     (0..SESSIONS_MAX).for_each(|it| sessions.insert(it.to_string(), LocalSession::LoggedOut));
-    assert_eq!(sessions.find("a", hour), None);
+    assert_eq!(sessions.find("a", hour, true), None);
 }

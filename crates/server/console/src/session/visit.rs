@@ -10,7 +10,7 @@ use api::{Caller, ClusterApi, EtcdError, KeyspaceApi, Token};
 use axum::body::Body;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use percent_encoding::percent_decode_str;
 use url::form_urlencoded;
@@ -28,6 +28,9 @@ const PREFERENCE_SECONDS: u32 = 365 * 24 * 3600;
 
 /// The cookie and the field of a form whose values must be equal: see [`guard::Sender::NeedsProof`].
 pub(crate) const PROOF: &str = "proof";
+
+/// The parameter with which a script refreshes its page.
+const REFRESH: &str = "refresh";
 
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,6 +53,7 @@ pub(crate) struct Visit {
     pub(crate) page: String,
     pub(crate) arrival: Arrival,
     pub(crate) headers: HeaderMap,
+    pub(crate) version: Version,
     pub(crate) is_chinese: bool,
     /// The name in the session or in the certificate. It is only shown: the token proves the user.
     pub(crate) user: Option<String>,
@@ -89,6 +93,7 @@ impl Visit {
             page: head.uri.path().trim_start_matches("/ui").trim_matches('/').to_owned(),
             arrival,
             headers: head.headers.clone(),
+            version: head.version,
             is_chinese: false,
             query: form_urlencoded::parse(query).into_owned().take(FIELDS_MAX).collect(),
             form: BTreeMap::new(),
@@ -163,7 +168,10 @@ impl Visit {
         let [user, mut token] =
             [user, token].map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned());
         let key = session_key(api, &token);
-        match self.console.local_sessions.find(&key, api.config().auth.token_ttl) {
+
+        // A page that is left open must not keep its session.
+        let is_use = self.page != "events" && !self.has(REFRESH);
+        match self.console.local_sessions.find(&key, api.config().auth.token_ttl, is_use) {
             Some(LocalSession::LoggedIn(identity)) if self.is_own_copy() => {
                 caller.identified = Some(Box::new(identity));
             }
@@ -171,7 +179,8 @@ impl Visit {
             None if api.is_ready() => {}
             _ => token.clear(),
         }
-        caller.token = Some(Token::new(token.as_bytes()).into());
+        let new_token = if is_use { Token::new } else { Token::without_renewal };
+        caller.token = Some(new_token(token.as_bytes()).into());
         Some(Session { key, user })
     }
 
@@ -337,7 +346,8 @@ impl Visit {
     pub(crate) fn link_here(&self, changes: &[(&str, &str)]) -> String {
         let is_changed = |name: &str| changes.iter().any(|(changed, _)| *changed == name);
         let kept = self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let kept = kept.filter(|(name, _)| !is_changed(name) && !["lang", "theme"].contains(name));
+        let kept = kept
+            .filter(|(name, _)| !is_changed(name) && !["lang", "theme", REFRESH].contains(name));
         let has_get =
             self.is_get || ["edit", "confirm", "login", "restore"].contains(&self.page.as_str());
         let changes = changes.iter().copied().filter(|(_, value)| !value.is_empty());

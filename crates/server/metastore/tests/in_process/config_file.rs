@@ -188,7 +188,10 @@ fn a_setting_of_metastore_beside_a_file_is_an_error() {
         let (_, stderr, code) = command(&["show", "--config-file", path, flag], &[variable]);
 
         assert_eq!(code, u8::from(rejected.is_some()), "{flag} {variable:?}: {stderr}");
-        assert!(rejected.is_none_or(|it| stderr.contains(&format!("{it} is not read"))), "{stderr}");
+        assert!(
+            rejected.is_none_or(|it| stderr.contains(&format!("{it} is not read"))),
+            "{stderr}"
+        );
     }
 }
 

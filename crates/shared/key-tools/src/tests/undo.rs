@@ -21,6 +21,7 @@ async fn plan(model: &Model, revisions: &str, only_deletions: bool) -> Result<Ve
         only_deletions,
         preview_revision,
         allows_permanent: false,
+        includes_leased: true,
     };
     let (mut plan, mut steps) = (undo.plan(model, |_| Ok(())).await?, Vec::new());
     while let Some(part) = plan.next().await? {
@@ -175,7 +176,12 @@ async fn a_preview_begins_with_the_newest_values_that_would_be_lost() {
     model.data().commit([delete("a"), put("b", "bad", 0), put("c", "bad", 0)]);
     model.data().commit([put("e", "new", 0)]);
     model.data().commit([put("d", "new", 0)]);
-    let restore = Restore { keys: all(), preview_revision: 5, allows_permanent: false };
+    let restore = Restore {
+        keys: all(),
+        preview_revision: 5,
+        allows_permanent: false,
+        includes_leased: false,
+    };
     let steps = restore.plan(&model, model.list(&all(), 2, true)).next().await;
     let mut excerpt = Excerpt::new(2);
     for step in steps.expect("it is stored").expect("keys differ") {

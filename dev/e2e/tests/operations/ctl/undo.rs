@@ -141,6 +141,24 @@ fn restore_and_import_make_no_leased_key_permanent_unless_asked() {
 }
 
 #[test]
+fn a_key_that_has_a_lease_is_deleted_only_on_request() {
+    for member in Member::each() {
+        member.run("put app/color blue");
+        member.run(&format!("put app/lock job --lease {}", grant(&member)));
+
+        for command in ["restore app/ --prefix --rev 2 --yes", "undo 3 --yes"] {
+            let said = member.run(command);
+
+            assert!(said.starts_with("  app/lock (belongs to a lease)\n"), "{said}");
+            assert_eq!(member.run("get app/lock --print-value-only"), "job\n");
+        }
+
+        member.run("undo 3 --include-leased --yes");
+        assert_eq!(member.run("get app/lock"), "");
+    }
+}
+
+#[test]
 fn an_import_checks_all_lines_first_and_reports_what_it_has_written() {
     for member in Member::each() {
         let line =

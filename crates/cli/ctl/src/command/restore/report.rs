@@ -120,8 +120,8 @@ impl Preview {
         if omitted > 0 {
             text.line(format_args!("... and {omitted} more, which --dry-run lists"));
         }
-        let Counts { created, changed, deleted, skipped, kept, made_permanent, deleted_with_lease } =
-            self.counts;
+        let Counts { created, changed, deleted, skipped, kept, leased, .. } = self.counts;
+        let Counts { made_permanent, deleted_with_lease, .. } = self.counts;
         let goal = match self.undone {
             Some(revisions) => format!("Undo of {revisions}"),
             None => format!("Back to revision {}", self.revision),
@@ -132,6 +132,7 @@ impl Preview {
         for (count, note) in [
             (kept, "Left alone, because of a later change"),
             (skipped, "Left alone, because the lease has ended (see --allow-permanent)"),
+            (leased, "Left to the client that has the lease (see --include-leased)"),
             (made_permanent, "Without a lease afterwards, and so permanent"),
             (deleted_with_lease, "To delete, although a running client holds the lease"),
         ] {
@@ -147,7 +148,7 @@ impl Preview {
         let step = |step: &Step| {
             let mut object = json!(JsonLine::new(&step.key, None).with_lease(step.lease));
             object["action"] =
-                ["create", "change", "delete", "skip", "keep"][step.kind as usize].into();
+                ["create", "change", "delete", "skip", "keep", "leased"][step.kind as usize].into();
             object["loses_lease"] = step.loses_lease.into();
             object
         };
@@ -173,6 +174,7 @@ fn add_step(text: &mut Text, step: &Step) {
         Kind::Delete => (Change::Deleted, step.current.as_ref().is_some_and(|kv| kv.lease != 0)),
         Kind::Skip => return text.line(format_args!("  {name} (its lease has ended)")),
         Kind::Keep => return text.line(format_args!("  {name} (was changed again)")),
+        Kind::Leased => return text.line(format_args!("  {name} (belongs to a lease)")),
     };
     match (step.loses_lease, has_lease) {
         (true, _) => text.change(change, format_args!("{name} (loses its lease)")),

@@ -30,6 +30,9 @@ pub(crate) struct Undo {
     /// Also restore keys whose lease has ended. They become permanent.
     #[arg(long)]
     allow_permanent: bool,
+    /// Also take keys from the leases that they have now, and bring back the keys of locks.
+    #[arg(long)]
+    include_leased: bool,
     /// Change nothing, and print all changes.
     #[arg(long)]
     dry_run: bool,
@@ -58,8 +61,8 @@ impl Undo {
             self.reject_second_revision()?;
         }
 
-        let Counts { kept, skipped, .. } = preview.counts;
-        if !self.dry_run && kept > 0 && kept + skipped == keys_count {
+        let Counts { kept, skipped, leased, .. } = preview.counts;
+        if !self.dry_run && kept > 0 && kept + skipped + leased == keys_count {
             preview.print(context)?;
             return Err(Failure::error("nothing was undone, because of later changes").advise(
                 "`history KEY` prints them, and `restore KEY --rev N` brings back any value in it.",
@@ -93,15 +96,17 @@ impl Undo {
         let preview_revision = newest_revision(cluster, keys.first()).await?;
         let undo = undo::Undo {
             revisions: self.revisions,
-            keys,
+            keys: keys.clone(),
             only_deletions: self.deletions,
             preview_revision,
             allows_permanent: self.allow_permanent,
+            includes_leased: self.include_leased,
         };
         let mut plan = undo.plan(cluster, |_| Ok(())).await?;
         let mut preview = Preview {
             undone: Some(self.revisions),
-            ..Preview::new(prefix, self.revisions.before())
+            readable: keys,
+            ..Preview::new(prefix, self.revisions.before(), preview_revision)
         };
         while let Some(steps) = plan.next().await? {
             preview.add(steps);
