@@ -118,5 +118,6 @@ pub(super) fn is_of_login(failure: &Failure) -> bool {
     use Reason::{AuthFailed, InvalidAuthToken, KeyspaceConflict, PermissionDenied, UserEmpty};
 
     let reasons = [AuthFailed, InvalidAuthToken, KeyspaceConflict, PermissionDenied, UserEmpty];
-    reasons.into_iter().any(|reason| failure.is(reason))
+    let closed = [Reason::TenantClosed, Reason::DefaultClosed];
+    reasons.into_iter().chain(closed).any(|reason| failure.is(reason))
 }

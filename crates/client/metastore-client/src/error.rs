@@ -134,7 +134,12 @@ impl Error {
         let reason = self.reason();
         matches!(
             reason,
-            Some(Reason::InvalidAuthToken | Reason::AuthOldRevision | Reason::UserEmpty)
+            Some(
+                Reason::InvalidAuthToken
+                    | Reason::AuthOldRevision
+                    | Reason::UserEmpty
+                    | Reason::TenantClosed
+            )
         )
     }
 

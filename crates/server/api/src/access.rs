@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `identity` | finds the user of a token or a certificate |
 //! | `host` | the same for a root of `default` in a tenant |
+//! | `closed` | the same in a keyspace that lacks the authentication that its cluster requires |
 //! | `attribution` | chooses the account that counts a request |
 //! | `passwords`, [`jwt`] | check passwords, and sign and verify tokens |
 //! | `permissions` | what each kind of request needs |
@@ -20,6 +21,7 @@
 mod attribution;
 pub(crate) mod authorize;
 pub(crate) mod client_store;
+mod closed;
 pub(crate) mod cluster_store;
 mod host;
 pub(crate) mod identity;

@@ -66,6 +66,9 @@ errors! {
     AuthOldRevision = InvalidArgument, "etcdserver: revision of auth store is old";
     // Clients open the stream again and continue where it ended.
     PermissionsChanged = Unavailable, "etcdserver: permissions have changed";
+    // etcd has no such errors. They begin like the first one, for which scripts search.
+    TenantClosed = PermissionDenied, "etcdserver: permission denied: this tenant has no authentication, and the cluster requires it: enable it as a root of `default`, or list the tenant in --open-keyspaces";
+    DefaultClosed = PermissionDenied, "etcdserver: permission denied: authentication is off, and --require-auth is set: restore the data if it is lost, or enable authentication with the certificate `root`";
     // The texts of etcd's libraries, which it passes on.
     SessionExpired = Unknown, "mutex: session is expired";
     ElectionNotLeader = Unknown, "election: not leader";

@@ -46,7 +46,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use futures_util::future::BoxFuture;
 use state::alarms::Quota;
-use state::command::Operation;
+use state::command::{Operation, Principal};
 use state::memory_room::MemoryRoom;
 use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
@@ -390,10 +390,16 @@ impl KeyspaceApi {
             true => self.reserve_for_applier(&operation).await?,
             false => None,
         };
+        let shows_data_to_anybody =
+            operation.request().shows_data() && *operation.principal() == Principal::Client(None);
         let AppliedCommand { header, result, unread, .. } = match self.shared.audit {
             None => self.store.propose(operation, caller, memory).await?,
             Some(_) => Box::pin(self.propose_audited(caller, operation, memory)).await?,
         };
+        // This member may have been behind, and the command applied after the keyspace was closed.
+        if shows_data_to_anybody && self.is_closed() && self.identify_in_closed(caller).is_err() {
+            return Err(EtcdError::PermissionsChanged);
+        }
         let reply = Reply { header, outcome: result };
         match unread {
             None => Ok(PartialReply { reply, unread: Unread::of_write(None) }),

@@ -10,6 +10,14 @@ const ADVICE: &[(&str, &str)] = &[
     ("database space exceeded", NO_SPACE),
     ("NOSPACE", NO_SPACE),
     (
+        "this tenant has no authentication",
+        "Add `--user` with a root of `default`, or use a certificate of the tenant: docs/keyspaces.md#who-may-use-a-tenant",
+    ),
+    (
+        "--require-auth is set",
+        "Only the certificate `root` is served until then: docs/keyspaces.md#require-authentication",
+    ),
+    (
         "permission denied",
         "The user has no role that allows it. `who-can read KEY` shows who may, and root can grant a role.",
     ),

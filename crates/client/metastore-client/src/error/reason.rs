@@ -87,6 +87,8 @@ reasons! {
     KeyspaceNotFound = "etcdserver: keyspace not found",
     KeyspaceExists = "etcdserver: keyspace already exists",
     KeyspaceConflict = "etcdserver: the request names more than one keyspace",
+    TenantClosed = "etcdserver: permission denied: this tenant has no authentication, and the cluster requires it: enable it as a root of `default`, or list the tenant in --open-keyspaces",
+    DefaultClosed = "etcdserver: permission denied: authentication is off, and --require-auth is set: restore the data if it is lost, or enable authentication with the certificate `root`",
     KeyspacesNotSupported = "the member does not support keyspaces: it is etcd, or an older release of MetaStore",
 }
 

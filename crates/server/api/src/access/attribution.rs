@@ -30,7 +30,7 @@ impl KeyspaceApi {
             let is_tenant = self.tenancy.is_some();
             let kind = match principal {
                 Principal::Host(_) => ClientKind::Host,
-                Principal::Client(None) if is_tenant && self.is_auth_enabled() => {
+                Principal::Client(None) if is_tenant && self.is_secured() => {
                     ClientKind::Unidentified
                 }
                 Principal::Client(_) | Principal::Member => ClientKind::Own,

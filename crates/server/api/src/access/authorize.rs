@@ -16,7 +16,6 @@ use std::num::NonZeroU32;
 use state::auth::{Auth, Rights, needs};
 use state::command::{Operation, Principal};
 use state::lease::Leases;
-use state::outcome::Refusal;
 use state::view::Tables;
 use state::{KeyRange, KeyspaceId};
 use telemetry::metrics::METRICS;
@@ -112,16 +111,16 @@ impl KeyspaceApi {
     }
 
     /// Checks a command as the state machine will, except for the keys of leases.
-    pub(crate) fn check_command(&self, command: &Authorized<Operation>) -> Result<(), Refusal> {
+    pub(crate) fn check_command(&self, command: &Authorized<Operation>) -> Result<()> {
         self.store.inspect(|published| {
             let tables = &published.tables;
             if !tables.auth.is_enabled {
-                return Ok(());
+                return self.check_admitted(published, &command.principal);
             }
             let rights = self.rights(tables, &command.principal);
             needs::permit(&rights, &Leases::default(), &command.request).or_else(|refusal| {
                 // The error of an alarm has precedence.
-                tables.check_alarms(&command.request).and(Err(refusal))
+                tables.check_alarms(&command.request).and(Err(refusal)).map_err(EtcdError::from)
             })
         })
     }
@@ -133,7 +132,7 @@ impl KeyspaceApi {
         command: &Authorized<Operation>,
     ) -> Result<()> {
         self.store.read_barrier().await?;
-        self.check_command(command).map_err(EtcdError::from).inspect_err(|error| {
+        self.check_command(command).inspect_err(|error| {
             let action = || match command.principal {
                 Principal::Client(None) => command.request.action().without_keys(),
                 _ => command.request.action(),
@@ -211,6 +210,7 @@ impl KeyspaceApi {
             if published.is_deleted {
                 return Err(EtcdError::KeyspaceChanged);
             }
+            self.check_admitted(published, principal)?;
             let state = AuthState::of(&published.tables.auth);
             // The permissions of a host depend on the users of `default`.
             if checked_with != Some(state) || principal.is_host() {

@@ -4,8 +4,8 @@
 //! token or certificate ─▶ a user of the tenant? ─ no ─▶ a root of `default`? ─▶ host
 //! ```
 //!
-//! There is no host unless both keyspaces have authentication. A certificate that is registered with a tenant never leads to one,
-//! whatever token or password comes with it.
+//! There is no host unless both keyspaces have authentication, or the tenant is [closed](super::closed). A certificate that is
+//! registered with a tenant never leads to one, whatever token or password comes with it.
 //!
 //! [`Tables::rights`]: state::view::Tables::rights
 
@@ -44,13 +44,13 @@ impl KeyspaceApi {
 
     fn may_have_host(&self, caller: &Caller) -> bool {
         self.tenancy.is_some()
-            && self.is_auth_enabled()
+            && self.is_secured()
             && !self.store.inspect_cluster(|cluster| is_confined(&cluster.tables, caller))
     }
 }
 
 /// Whether the certificate of the caller belongs to a tenant, or has belonged to one.
-fn is_confined(cluster: &Tables, caller: &Caller) -> bool {
+pub(super) fn is_confined(cluster: &Tables, caller: &Caller) -> bool {
     let name = caller.connection.way_in.common_name.as_deref();
     name.is_some_and(|name| match cluster.catalog.owner(Route::CommonName(name)) {
         Owner::Keyspace(id) => !id.is_default(),

@@ -32,10 +32,15 @@ pub(crate) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
 pub(crate) type TokenRenewals = Arc<Mutex<BTreeSet<Bytes>>>;
 
 impl KeyspaceApi {
-    /// Returns the user of a request, or none if the request names none or authentication is off.
+    /// Returns the user of a request, or none if the request names none or the keyspace is open.
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Principal> {
         match self.identify_now(caller) {
             Err(EtcdError::InvalidAuthToken) if self.may_have_new_token(caller) => {
+                self.confirm_copy(caller).await?;
+                self.identify_now(caller)
+            }
+            // Another member may have enabled authentication a moment ago.
+            Err(EtcdError::TenantClosed | EtcdError::DefaultClosed) => {
                 self.confirm_copy(caller).await?;
                 self.identify_now(caller)
             }
@@ -103,6 +108,9 @@ impl KeyspaceApi {
 
     fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal> {
         let auth = &published.tables.auth;
+        if self.is_closed_at(published) {
+            return self.identify_in_closed(caller);
+        }
         if !auth.is_enabled {
             return Ok(Principal::Client(None));
         }

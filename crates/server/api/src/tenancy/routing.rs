@@ -177,13 +177,13 @@ impl KeyspaceApi {
         is_admitted.then_some(()).ok_or(EtcdError::TooManyConnections)
     }
 
-    /// Whether the caller is the host, or has only named a tenant with authentication. Any client can send that header, and must
+    /// Whether the caller is the host, or has only named a secured tenant. Any client can send that header, and must
     /// not use up the connections of the tenant with it.
     fn is_connection_free(&self, caller: &Caller) -> bool {
         match self.identify_now(caller) {
             Ok(principal) if principal.is_host() => true,
             Ok(Principal::Client(Some(_))) => false,
-            _ => caller.keyspace.is_some() && self.is_auth_enabled(),
+            _ => caller.keyspace.is_some() && self.is_secured(),
         }
     }
 

@@ -50,12 +50,14 @@ struct Call {
     notes: RequestNotes,
     /// The headers of the gRPC request.
     metadata: HeaderMap,
+    /// A page of another site has sent it, with the certificate of the browser.
+    ignores_certificate: bool,
 }
 
 /// Answers a request below `/v3/` or `/v3beta/`.
 pub(super) async fn answer(services: Services, mut request: Request) -> Response {
     let caller: Option<Caller> = request.extensions_mut().remove();
-    let Some(Caller { connection, notes, .. }) = caller else {
+    let Some(Caller { connection, notes, ignores_certificate, .. }) = caller else {
         return failure(&Status::internal("the connection of the request is unknown"));
     };
     let metadata = metadata(request.headers());
@@ -71,8 +73,15 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
         let redirect = clean_path::redirect(request.uri());
         return redirect.unwrap_or_else(|| failure(&Status::not_found("Not Found")));
     };
-    let call =
-        Call { services, route, connection, memory: caller.memory().clone(), notes, metadata };
+    let call = Call {
+        services,
+        route,
+        connection,
+        memory: caller.memory().clone(),
+        notes,
+        metadata,
+        ignores_certificate,
+    };
     if websocket::is_wanted(request.headers()) {
         return websocket::accept(call, request);
     }
@@ -102,9 +111,10 @@ impl Call {
 
     /// Sends the requests, and returns the messages of the answer.
     async fn send(self, requests: Requests) -> Messages {
-        let Call { services, route, connection, notes, metadata, .. } = self;
+        let Call { services, route, connection, notes, metadata, ignores_certificate, .. } = self;
         // The token may be in the metadata.
-        let caller = Caller { notes, ..Caller::new(connection, &metadata) };
+        let mut caller = Caller { notes, ..Caller::new(connection, &metadata) };
+        caller.ignores_certificate |= ignores_certificate;
         let answer =
             AnswerMessages::request(&services, route.method, metadata, Body::new(requests), caller);
         Messages::new(route, answer.await)

@@ -15,7 +15,7 @@ const JSON_UTF8: HeaderValue = HeaderValue::from_static("application/json; chars
 
 pub(super) async fn show(DefaultApi(api): DefaultApi) -> Response {
     // With users, only root may read the settings, and a member that starts may not know yet that it has users.
-    let is_public = api.is_ready() && !api.is_auth_enabled();
+    let is_public = api.is_ready() && !api.is_secured();
     response(api.header().member_id, &api.node_status(), is_public)
 }
 

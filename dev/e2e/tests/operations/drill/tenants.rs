@@ -24,9 +24,15 @@ impl Drill {
 
     pub(super) fn enable_authentication(&mut self, keyspace: &str) {
         let add = format!("user add root:{}", password(keyspace));
+        // Only the host may use a tenant without authentication, and may change no users afterwards.
+        let is_closed = self.setup.has_users && keyspace != DEFAULT;
+        let (login, enabled) = match is_closed {
+            true => (format!(" --user=root:{}", password(DEFAULT)), "permission denied"),
+            false => (String::new(), "user name is empty"),
+        };
         for line in [&add, "role add root", "user grant-role root root", "auth enable"] {
-            let done = ["already exists", "user name is empty"];
-            self.insist(&format!("{line} --keyspace={keyspace}"), &done);
+            let done = ["already exists", enabled];
+            self.insist(&format!("{line} --keyspace={keyspace}{login}"), &done);
         }
         let token = self.ask("a login", |client| client.log_in(keyspace));
         self.tenants.tokens.insert(keyspace.to_owned(), token);

@@ -40,7 +40,7 @@ impl ClusterApi {
     ) -> BoxFuture<'a, Result<Reply<ClientListResponse>>> {
         Box::pin(async move {
             // Only permissions need a quorum.
-            if keyspace.is_auth_enabled() {
+            if keyspace.is_secured() {
                 keyspace.confirm_copy(caller).await?;
             }
             let authorized = keyspace.authorize(caller, ClientList).await?;

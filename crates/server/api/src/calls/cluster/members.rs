@@ -163,7 +163,7 @@ impl ClusterApi {
                 self.store.check_quorum(&change).await?;
             }
             self.require_level(change.request().level()).await?;
-            if self.default.is_auth_enabled() {
+            if self.default.is_secured() {
                 // A change of the membership is not checked again when it is applied.
                 self.store.read_barrier().await?;
                 self.default.recheck_permission(&change)?;

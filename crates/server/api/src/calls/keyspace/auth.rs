@@ -108,8 +108,12 @@ impl KeyspaceApi {
         self.check_audit(action)?;
         let mut record = self.begin_audit(caller, None, action());
         let mut token = self.issue_token(self, caller, &request, kind).await;
-        if let Err(EtcdError::AuthFailed | EtcdError::NoPasswordUser | EtcdError::RateExceeded) =
-            token
+        if let Err(
+            EtcdError::AuthFailed
+            | EtcdError::NoPasswordUser
+            | EtcdError::RateExceeded
+            | EtcdError::AuthNotEnabled,
+        ) = token
             && let Some(default) = default
             && let Some(host) = self.host_named(caller, &request.name)
         {
@@ -118,11 +122,21 @@ impl KeyspaceApi {
                     record.set_principal(host);
                     token = Ok(self.reply(reply.outcome));
                 }
+                // The client would go on without a login, and not learn that its password is wrong.
+                Err(error @ EtcdError::AuthFailed)
+                    if self.is_closed() && self.identify_in_closed(caller).is_err() =>
+                {
+                    token = Err(error);
+                }
                 Err(
                     EtcdError::AuthFailed | EtcdError::NoPasswordUser | EtcdError::AuthNotEnabled,
                 ) => {}
                 Err(error) => token = Err(error),
             }
+        }
+        // With a login without a name, `migrate` asks whether clients need none.
+        if request.name.is_empty() && self.serves_only_roots() {
+            token = Err(self.closed_error());
         }
         record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         token

@@ -292,7 +292,7 @@ impl WatchState {
         let context = self.api.watch_context(&self.identity.principal);
         self.stream.set_term(context.term);
         if context.auth != self.context.auth {
-            let rights = self.api.watch_rights_again(&self.identity);
+            let rights = self.api.watch_rights_again(&self.caller, &self.identity);
             let reader = self.subscription.reader();
             self.stream.check_permissions(&rights, reader, outbox);
         }

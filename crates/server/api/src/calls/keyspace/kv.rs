@@ -209,9 +209,9 @@ impl KeyspaceApi {
         }
     }
 
-    /// Whether the caller is a user, or there are no users.
+    /// Whether the caller is a user, or needs to be none.
     fn is_authenticated(&self, caller: &Caller) -> bool {
-        !self.is_auth_enabled()
+        !self.is_secured()
             || self.identify_now(caller).is_ok_and(|principal| principal.user_name().is_some())
     }
 

@@ -139,7 +139,7 @@ impl KeyspaceApi {
         // This member checks the permission, so it must know the latest ones. A renewal shows no data and is far more frequent, so
         // it asks for them only after a refusal.
         let is_renewal = matches!(query, Query::KeepAlive(_));
-        if self.is_auth_enabled() && !is_renewal {
+        if self.is_secured() && !is_renewal {
             self.store.read_barrier().await?;
         }
         let mut query = self.authorize(caller, query).await?;
@@ -148,6 +148,10 @@ impl KeyspaceApi {
             self.store.read_barrier().await?;
             query = self.authorize(caller, query.request().clone()).await?;
             reply = self.store.query(query.clone()).await;
+        }
+        if reply.is_ok() {
+            // The applier permits everything if authentication was disabled meanwhile.
+            reply = self.recheck_permission(&query).and(reply);
         }
         if matches!(reply, Ok(QueryReply::NotLeader)) {
             // Only the leader times leases.

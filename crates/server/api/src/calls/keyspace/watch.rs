@@ -27,7 +27,7 @@ impl KeyspaceApi {
     /// token fails only the watchers.
     ///
     /// # Errors
-    /// There is no leader to ask.
+    /// There is no leader to ask, or the keyspace is closed to the caller.
     pub async fn prepare_watch(&self, caller: &Caller) -> Result<()> {
         match self.identify(caller).await {
             Ok(_) | Err(EtcdError::InvalidAuthToken) => Ok(()),
@@ -45,8 +45,19 @@ impl KeyspaceApi {
     }
 
     /// The permissions of a client after users or roles have changed.
-    pub(crate) fn watch_rights_again(&self, identity: &Identity) -> WatchRights<'_> {
-        let mut principal = self.identify_again(&self.store.published().tables.auth, identity);
+    pub(crate) fn watch_rights_again(
+        &self,
+        caller: &Caller,
+        identity: &Identity,
+    ) -> WatchRights<'_> {
+        let published = self.store.published();
+        let mut principal = if self.is_closed_at(&published) {
+            // The certificate did not matter while the keyspace was open, so `identity` lacks it.
+            let identified = Some(Box::new(identity.clone()));
+            self.identify_in_closed(&Caller { identified, ..caller.clone() })
+        } else {
+            self.identify_again(&published.tables.auth, identity)
+        };
 
         // A further change must not make the principal outdated: it causes a check of its own.
         if let Ok(Principal::Client(Some(user))) = &mut principal {
@@ -59,12 +70,16 @@ impl KeyspaceApi {
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
     pub(crate) fn watch_context(&self, principal: &Principal) -> WatchContext {
         let of_default = || self.store.inspect_cluster(|it| AuthState::of(&it.tables.auth));
-        let of_host = principal.is_host().then(of_default);
         let cluster_term =
             self.tenancy.as_ref().map(|_| self.store.inspect_cluster(|cluster| cluster.term));
-        self.store.inspect(|published| WatchContext {
-            term: cluster_term.unwrap_or(published.term),
-            auth: (AuthState::of(&published.tables.auth), of_host),
+        self.store.inspect(|published| {
+            let is_closed = self.is_closed_at(published);
+            let auth = WatchAuth {
+                own: AuthState::of(&published.tables.auth),
+                of_default: (is_closed || principal.is_host()).then(of_default),
+                is_closed,
+            };
+            WatchContext { term: cluster_term.unwrap_or(published.term), auth }
         })
     }
 
@@ -80,8 +95,16 @@ impl KeyspaceApi {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchContext {
     pub(crate) term: Term,
-    /// That of the keyspace, and for the host also that of `default`.
-    pub(crate) auth: (AuthState, Option<AuthState>),
+    pub(crate) auth: WatchAuth,
+}
+
+/// What the permissions of a stream depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WatchAuth {
+    own: AuthState,
+    /// `None` unless the client may be the host.
+    of_default: Option<AuthState>,
+    is_closed: bool,
 }
 
 /// See [`KeyspaceApi::watch_rights`].

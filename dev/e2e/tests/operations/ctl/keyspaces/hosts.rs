@@ -69,7 +69,8 @@ fn a_watch_of_the_host_follows_the_authentication_of_both_keyspaces() {
     let admin = ctl.enable_auth("of-host");
     admin.ok("keyspace create shop");
     let shop = ctl.with("--keyspace shop");
-    let owner = shop.enable_auth("of-shop");
+    shop.with("--user=root:of-host").enable_auth("of-shop");
+    let owner = shop.with("--user=root:of-shop");
     owner.ok("put k first");
     let mut watch = shop.with("--user=root:of-host").command("watch k --rev 2");
     let mut watch = Running::start(&mut watch, Follow::Stdout).expect("it starts");
@@ -88,10 +89,10 @@ fn the_hosts_move_a_tenant_without_its_password() {
     let (sources, members) = ([setup(metastore()).start()], [setup(metastore()).start()]);
     let old = Ctl::new(&sources);
     let new = old.of(&members);
-    for (ctl, password) in [(&old, "old"), (&new, "new")] {
-        ctl.enable_auth(password).ok("keyspace create shop");
-    }
+    old.ok("keyspace create shop");
     let shop = old.with("--keyspace shop").fill();
+    old.enable_auth("old");
+    new.enable_auth("new").ok("keyspace create shop");
     let host = old.with("--keyspace shop --user=root:old");
     let migrate = host.migrate(&new, "--to-keyspace shop --to-admin root:new");
     let following =
