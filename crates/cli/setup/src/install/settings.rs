@@ -17,6 +17,11 @@ pub(super) const REVOKED_FILE: &str = "revoked.crl";
 
 const LIST_KEY: &str = "initial-cluster:";
 
+const REQUIRED_AUTH_KEY: &str = "require-auth";
+const REQUIRED_AUTH: &str = "\
+    # Without authentication, as after the loss of all data, only the certificate root is served.\n\
+    require-auth: true\n";
+
 /// The settings of a member whose other files are in `directory`.
 pub(super) fn new(target: &Target, directory: &Path) -> Result<String> {
     let Target { file, listen_host, .. } = target;
@@ -52,6 +57,7 @@ pub(super) fn new(target: &Target, directory: &Path) -> Result<String> {
          encryption-key-file: {}\n\
          backup-store: {}\n\
          backup-writer: member\n\n\
+         {REQUIRED_AUTH}\n\
          client-crl-file: {revoked}\n\
          client-transport-security:\n{}\n\
          # The other members accept the certificate only from the advertised address.\n\
@@ -98,7 +104,7 @@ pub(super) fn with_list(settings: &str, list: &str) -> String {
     while let Some(line) = lines.next_if(|line| !line.starts_with(LIST_KEY)) {
         changed += line;
     }
-    let end = if settings.contains("\r\n") { "\r\n" } else { "\n" };
+    let end = line_end(settings);
     if !changed.is_empty() && !changed.ends_with('\n') {
         changed += end;
     }
@@ -107,6 +113,34 @@ pub(super) fn with_list(settings: &str, list: &str) -> String {
     let rest = lines.skip(1).skip_while(|line| line.starts_with([' ', '\t']));
     changed.extend(rest);
     changed
+}
+
+/// Adds `require-auth` to the settings of an older installation, and says so.
+pub(super) fn require_auth(target: &Target) -> Result<String> {
+    let path = target.directory.join(SETTINGS_FILE);
+    let Some(changed) = files::read(&path)?.as_deref().and_then(with_required_auth) else {
+        return Ok(String::new());
+    };
+
+    target.write_file(&path, &changed)?;
+    Ok("Added `require-auth: true`, which takes effect when the member reloads its settings or \
+        restarts.\n"
+        .to_owned())
+}
+
+/// `None` if the settings have the key, whose value the operator may have chosen.
+fn with_required_auth(settings: &str) -> Option<String> {
+    let has_key = |line: &str| line.trim_start_matches(['"', '\'']).starts_with(REQUIRED_AUTH_KEY);
+    if settings.lines().any(has_key) {
+        return None;
+    }
+
+    let end = line_end(settings);
+    Some(format!("{settings}{end}{}", REQUIRED_AUTH.replace('\n', end)))
+}
+
+fn line_end(settings: &str) -> &'static str {
+    if settings.contains("\r\n") { "\r\n" } else { "\n" }
 }
 
 /// Keeps the settings of a member that has never run, and says where.
@@ -129,4 +163,17 @@ fn only_the_list_is_replaced() {
     ] {
         assert_eq!(with_list(before, "new"), after);
     }
+}
+
+#[test]
+fn authentication_is_required_unless_the_operator_has_decided() {
+    for before in ["a: 1", "a: 1\n", "a: 1\r\n# require-auth: false\r\n"] {
+        let after = with_required_auth(before).expect("the key is missing");
+
+        assert!(after.starts_with(before), "{after}");
+        assert_eq!(after.lines().last(), Some("require-auth: true"));
+        assert_eq!(with_required_auth(&after), None);
+    }
+
+    assert_eq!(with_required_auth("a: 1\n'require-auth': false\n"), None);
 }
