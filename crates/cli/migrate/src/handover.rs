@@ -1,7 +1,8 @@
 //! The leases after a cut-over.
 //!
 //! A source under the alarm `CORRUPT` still renews leases. A client that stays there would keep its lock, while the lease expires in the
-//! new cluster and another client gets the lock. There are three ways to prevent that:
+//! new cluster and another client gets the lock. There are three ways to prevent that. Unless `--keep-leases` decides, the
+//! second is used if the source can, and otherwise the first.
 //!
 //! | way | works with |
 //! |---|---|

@@ -18,6 +18,7 @@ mod comparison;
 mod ends;
 mod gap;
 mod handover;
+mod lockout;
 mod logins;
 mod migration;
 mod report;
@@ -42,6 +43,7 @@ pub use changes::Changes;
 pub use comparison::compare;
 use comparison::{Keys, check_origin, compare_hashes};
 use ends::{check_ends, check_no_other_keyspaces, check_snapshot_source};
+use lockout::check_clients_are_served;
 use logins::{Logins, TargetLogins, connect, is_of_login};
 use migration::Migration;
 use report::Report;
@@ -61,9 +63,11 @@ pub struct Migrate {
     /// Stop writes at the source, copy the last ones, compare both, and let the new cluster take writes.
     #[arg(long)]
     cutover: bool,
-    /// After the cut-over, renew leases in the new cluster as long as the source does. The default on a terminal, unless --yes is given.
-    #[arg(long = "keep-leases")]
-    keeps_leases: bool,
+    /// After the cut-over, renew leases in the new cluster as long as the source does. The default if the source is etcd, and on a
+    /// terminal unless --yes is given. With false, stop etcd at once, or a lock could get two holders.
+    #[arg(long = "keep-leases", value_name = "BOOL", num_args = 0..=1)]
+    #[arg(require_equals = true, default_missing_value = "true")]
+    keeps_leases: Option<bool>,
     /// Check both clusters, print what would be done, and change nothing.
     #[arg(long = "dry-run")]
     is_dry_run: bool,
@@ -111,7 +115,7 @@ impl Migrate {
         if self.seed.missing_dir().is_some() {
             check_snapshot_source(&source.client, true).await?;
         }
-        if self.keeps_leases && !self.cutover && !self.is_dry_run {
+        if self.keeps_leases == Some(true) && !self.cutover && !self.is_dry_run {
             let target = context.open(logins.choose().await).await?.client;
             return keep_leases(&source.client, &target, report).await;
         }
@@ -138,7 +142,7 @@ impl Migrate {
         }
         migration.copy_users().await?;
         match self.cutover {
-            true => migration.cut_over(self.keeps_leases || context.asks()).await,
+            true => migration.cut_over(self.keeps_leases.or(context.asks().then_some(true))).await,
             false => migration.follow().await,
         }
     }
@@ -198,6 +202,10 @@ impl Migrate {
             steps.push(format!("would follow from revision {copied} of {newest}"));
         }
         if self.cutover {
+            if self.seed.missing_dir().is_none() {
+                let target = Client::connect(logins.choose().await).await?;
+                check_clients_are_served(source, &target).await?;
+            }
             steps.push(
                 "would stop the writes of the source, and let the new cluster take them".to_owned(),
             );

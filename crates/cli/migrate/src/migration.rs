@@ -21,6 +21,7 @@ use super::comparison::{
 use super::ends::{check_no_other_keyspaces, cluster_id, is_current_metastore};
 use super::gap::Gap;
 use super::handover::{STOP_THE_SOURCE, keep_leases, stop_renewals};
+use super::lockout::check_clients_are_served;
 use super::report::Report;
 use super::snapshot::{History, Snapshot};
 use super::target::{Target, is_limit};
@@ -137,8 +138,8 @@ impl Migration {
         }
     }
 
-    /// Moves the writes to the target. With `keeps_leases`, it returns when no client can renew a lease in the source.
-    pub(super) async fn cut_over(&mut self, keeps_leases: bool) -> Result<(), Failure> {
+    /// Moves the writes to the target. Unless `keeps_leases` is false, it returns when no client can renew a lease in the source.
+    pub(super) async fn cut_over(&mut self, keeps_leases: Option<bool>) -> Result<(), Failure> {
         loop {
             let result = self.approach().await;
             if self.tolerate(result, CUTOVER_OUTAGE_MAX).await? == Some(true) {
@@ -148,25 +149,26 @@ impl Migration {
         let hash = self.stop_writes_and_copy().await?;
         let has_leases = self.target.has_leases();
         let open = async {
-            let is_safe = !has_leases || keeps_leases || stop_renewals(&self.source).await?;
+            let renews =
+                has_leases && (keeps_leases == Some(true) || !stop_renewals(&self.source).await?);
             // In this order: the root of `default` may change the roles of a keyspace only while that follows.
             self.users.finish(&self.target).await?;
             self.target.take_writes().await?;
-            Ok::<_, Failure>(is_safe)
+            Ok::<_, Failure>(renews)
         };
-        let is_safe = open.await.map_err(|failure| failure.advise("Run the command again."))?;
+        let renews = open.await.map_err(|failure| failure.advise("Run the command again."))?;
         let (report, revision) = (self.report, self.target.revision());
         let proof = hash.map_or("the same keys".to_owned(), |hash| format!("the hash {hash}"));
-        let renews = has_leases && (keeps_leases || !is_safe);
         report.result(
             format_args!("cut over at revision {revision}: both have {proof}"),
             &json!({"cut_over": true, "revision": revision, "hash": hash, "source_renews_leases": renews}),
         )?;
         report.note("the source refuses writes until `alarm disarm`")?;
-        if has_leases && keeps_leases {
-            return report.note(keep_leases(&self.source, self.target.client(), report).await?);
+        match keeps_leases {
+            _ if !renews => Ok(()),
+            Some(false) => report.note(STOP_THE_SOURCE),
+            _ => report.note(keep_leases(&self.source, self.target.client(), report).await?),
         }
-        if is_safe { Ok(()) } else { report.note(STOP_THE_SOURCE) }
     }
 
     /// Returns whether the rest can be copied quickly: few revisions, and no snapshot. If not, it takes a step.
@@ -177,6 +179,7 @@ impl Migration {
         {
             // One may have been created since the command has begun.
             check_no_other_keyspaces(&self.source).await?;
+            check_clients_are_served(&self.source, self.target.client()).await?;
             return Ok(true);
         }
         self.step().await.map(|()| false)
@@ -240,6 +243,8 @@ impl Migration {
         self.target.match_leases(&self.source).await?;
         // Last, because the alarm does not stop changes of users.
         self.copy_users().await?;
+        // They may have disabled authentication.
+        check_clients_are_served(&self.source, self.target.client()).await?;
         Ok(proof)
     }
 

@@ -156,12 +156,17 @@ pub(super) async fn status(client: &Client) -> Result<Option<pb::AuthStatusRespo
 }
 
 /// Whether authentication is enabled: the refusal of a login without a name says it.
-async fn checks_passwords(client: &Client) -> Result<bool, Error> {
-    match pb::AuthenticateRequest::default().send_to(client).await {
+pub(super) async fn checks_passwords(client: &Client) -> Result<bool, Error> {
+    match nameless_login(client).await {
         Err(Error::Refused { reason: Reason::AuthNotEnabled, .. }) => Ok(false),
-        Err(Error::Refused { reason: Reason::AuthFailed, .. }) | Ok(_) => Ok(true),
+        Err(Error::Refused { reason: Reason::AuthFailed, .. }) | Ok(()) => Ok(true),
         Err(error) => Err(error),
     }
+}
+
+/// Its error tells what the server asks of its clients.
+pub(super) async fn nameless_login(client: &Client) -> Result<(), Error> {
+    pb::AuthenticateRequest::default().send_to(client).await.map(drop)
 }
 
 /// A user or role that was deleted since it was listed has nothing.

@@ -126,7 +126,8 @@ impl Tools<'_> {
         format!("failed: {}", errors.trim().lines().last().unwrap_or_default())
     }
 
-    /// Lets `metastore migrate` end the way from one server to another, and returns its output.
+    /// Lets `metastore migrate` end the way from one server to another, and returns its output. It does not wait for
+    /// the leases of the source.
     pub(crate) fn cut_over(&self, from: &Server, to: &Server, flags: &[&str]) -> String {
         self.cut_over_all(slice::from_ref(from), slice::from_ref(to), flags)
     }
@@ -137,7 +138,7 @@ impl Tools<'_> {
             members.iter().map(|member| member.address.to_string()).collect::<Vec<_>>().join(",")
         };
         let mut command = self.migrate(addresses(from), addresses(to));
-        let finished = run(command.arg("--cutover").args(flags), b"");
+        let finished = run(command.args(["--cutover", "--keep-leases=false"]).args(flags), b"");
         let finished = finished.expect("it can be run");
         String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned()
     }

@@ -56,7 +56,8 @@ fn a_migration_that_is_killed_at_any_message_continues() {
         let mut command = tools.migrate(from, to);
         let mut running = {
             let mut run = lock(&run);
-            let running = Running::start(command.arg("--cutover"), Follow::Stdout);
+            let running =
+                Running::start(command.args(["--cutover", "--keep-leases=false"]), Follow::Stdout);
             let running = running.expect("it can be run");
             let processes = [running.id(), subject.pid()].into_iter();
             let processes = processes.filter_map(|id| Pid::from_raw(id.cast_signed())).collect();

@@ -18,7 +18,7 @@ fn put_leased(tools: &Tools<'_>, server: &Server, key: &str, ttl_s: u32) -> Stri
 }
 
 #[test]
-fn the_source_renews_no_leases_or_the_operator_is_told_to_stop_it() {
+fn without_kept_leases_the_source_renews_none_or_the_operator_is_told_to_stop_it() {
     in_both_directions(&[], |tools, source, target, is_from_etcd| {
         let lease = put_leased(tools, source, "lock", 3600);
         let output = tools.cut_over(source, target, &[]);
@@ -34,14 +34,16 @@ fn the_source_renews_no_leases_or_the_operator_is_told_to_stop_it() {
 
 #[test]
 fn kept_leases_last_as_long_as_the_source_renews_them() {
-    in_both_directions(&[], |tools, source, target, _| {
+    in_both_directions(&[], |tools, source, target, is_from_etcd| {
         // The holder gives up if the restart of the source takes longer than the TTL.
         let mut holder = Command::new(&tools.binaries.etcdctl);
         holder.arg(format!("--endpoints={}", source.address)).args(["lock", "--ttl=12", "lock"]);
         let holder = Running::start(&mut holder, Follow::Stdout).expect("it can be run");
         let lock = holder.wait_for_line("lock/");
         let mut command = tools.migrate_with_timeout(source.address, target.address, "3s");
-        let running = Running::start(command.args(["--cutover", "--keep-leases"]), Follow::Stdout);
+        // That is the default for a source that cannot reject renewals.
+        command.arg("--cutover").args((!is_from_etcd).then_some("--keep-leases"));
+        let running = Running::start(&mut command, Follow::Stdout);
         let mut running = running.expect("it can be run");
         running.wait_for_line("keeping 1 leases alive");
 
