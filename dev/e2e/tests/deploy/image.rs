@@ -106,6 +106,11 @@ fn the_volumes_of_both_images_open_and_are_never_confused() {
     stop(member);
     let upgraded = image.bundle();
     let member = upgraded.volume("ours", OUR_VOLUME).serve();
+    assert!(!listens_on_all_addresses(&member), "no setting names an address");
+    assert_order_and_stop(member);
+
+    upgraded.variable("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379");
+    let member = upgraded.variable("ETCD_ADVERTISE_CLIENT_URLS", "http://localhost:2379").serve();
     assert!(listens_on_all_addresses(&member));
     assert_order_and_stop(member);
     assert_order_and_stop(released.command(["metastore", "--name=m1"]).serve());
