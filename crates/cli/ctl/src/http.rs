@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 
+use conventions::console::PROGRAM_HEADER;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use futures_util::FutureExt as _;
@@ -84,7 +85,7 @@ struct Page<'a> {
 
 impl Page<'_> {
     fn request(self) -> http::request::Builder {
-        let mut request = http::Request::get(self.path);
+        let mut request = http::Request::get(self.path).header(PROGRAM_HEADER, "1");
         if let Some(keyspace) = self.keyspace {
             request = request.header("x-metastore-keyspace", keyspace);
         }

@@ -4,6 +4,7 @@
 //! audit log and the log of slow requests name its address.
 
 pub(crate) mod credential;
+pub mod known_hosts;
 pub(crate) mod token;
 
 use std::fmt;

@@ -21,6 +21,8 @@
 //!
 //! Version, health, metrics and the flight record are served while the member waits for its cluster. The rest waits with it.
 //!
+//! [`PageGuard`] keeps the web pages of other sites away from these routes.
+//!
 //! Every other path is `404 page not found`. Texts, content types and headers are etcd's: load
 //! balancers and kubelets compare them.
 
@@ -42,10 +44,10 @@ use member::handle::MemberHandle;
 use member::status::MEMBER_VERSION;
 
 pub use self::own_clients::own_clients;
+pub use self::page_guard::PageGuard;
 pub use self::recovery::recovery;
 use crate::grpc::Services;
 use boxed_handler::{HandlerFuture, boxed};
-use gateway::websocket;
 use keyspace_api::RoutedApi;
 
 mod answer;
@@ -58,6 +60,7 @@ mod members;
 mod metrics;
 pub mod next_protocol;
 mod own_clients;
+mod page_guard;
 mod process;
 mod recovery;
 mod rest;
@@ -242,8 +245,7 @@ impl HostNames {
     /// Refuses requests for other names.
     pub fn protect(&self, router: Router) -> Router {
         let check = async |State(names): State<HostNames>, request: Request, next: Next| {
-            let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-            if names.allow(host.or_else(|| request.uri().authority().map(Authority::as_str))) {
+            if names.allow(host(&request)) {
                 next.run(request).await
             } else {
                 error(StatusCode::MISDIRECTED_REQUEST, "the host name is not in --host-whitelist\n")
@@ -287,12 +289,6 @@ async fn cross_origin(
     let allowed = origins.allowed(headers.get(header::ORIGIN));
     let mut response = if request.method() == Method::OPTIONS {
         StatusCode::OK.into_response()
-    } else if allowed.is_none()
-        && headers.contains_key(header::ORIGIN)
-        && websocket::is_wanted(headers)
-    {
-        // A browser lets every page open a WebSocket, and leaves it to the server to refuse some.
-        error(StatusCode::FORBIDDEN, "the origin of the page is not in --cors\n")
     } else {
         // A browser adds the cookie, the certificate and the password of the user to the requests of any page, and `*` has chosen
         // none.
@@ -330,9 +326,15 @@ fn is_own_page(request: &Request) -> bool {
     let headers = request.headers();
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let page = text(header::ORIGIN).and_then(|origin| Some(origin.split_once("://")?.1));
+    !headers.contains_key(header::ORIGIN) || (page.is_some() && page == host(request))
+}
+
+/// The name and the port by which a request addresses this member.
+fn host(request: &Request) -> Option<&str> {
+    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+
     // With HTTP/2, the URI has it.
-    let host = text(header::HOST).or_else(|| request.uri().authority().map(Authority::as_str));
-    !headers.contains_key(header::ORIGIN) || (page.is_some() && page == host)
+    host.or_else(|| request.uri().authority().map(Authority::as_str))
 }
 
 /// The newest revision this many seconds ago, or how far back this member knows it.

@@ -25,8 +25,8 @@ use api::access::jwt::JwtTokens;
 use backup::archive;
 use config::{AutoCompaction, Config, Listeners, Loaded};
 use frontend::grpc::Services;
-use frontend::http::{self, Origins};
-use frontend::listen::{Frontend, ListenSettings, Routes};
+use frontend::http::{self, Origins, PageGuard};
+use frontend::listen::{Frontend, ListenSettings};
 use thread_group::task;
 
 use member::cluster::peer_routes;
@@ -378,9 +378,9 @@ impl PeerListener {
             peer_routes::router(member.handle.clone(), http::own_clients(Arc::clone(services)));
         let http = http::peers(member.handle.clone()).merge(of_members);
         let http = http.merge(http::recovery(Arc::clone(services)));
-        let routes = Routes { grpc: None, http };
+        let guard = PageGuard::for_peers(config);
         let endpoints =
-            sockets.into_iter().map(|socket| socket.endpoint(&routes, &routes, &tls.members));
+            sockets.into_iter().map(|socket| socket.http_endpoint(&http, &guard, &tls.members));
         let settings = ListenSettings::for_peers(config, member.handle.admission());
         let frontend =
             Frontend::start_on_core(&member.runtime, endpoints.collect(), &shutdown, &settings);

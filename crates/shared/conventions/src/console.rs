@@ -1,8 +1,12 @@
-//! What the console of a member and `metastorectl console` agree on.
+//! What a member and `metastorectl` agree on, about the console and other web pages.
 
 /// `metastorectl console` adds this header to each request, after it has checked the browser itself. No web page can send a header
 /// whose name begins with `Sec-`.
 pub const RELAY_HEADER: &str = "sec-metastore-relay";
+
+/// `metastorectl` adds this header when it asks for a page such as `/config`. It proves that no web
+/// page has sent the request, so the member accepts any host name.
+pub const PROGRAM_HEADER: &str = "sec-metastore-program";
 
 /// The names of the console's cookies begin with it.
 pub const COOKIE_PREFIX: &str = "metastore-";

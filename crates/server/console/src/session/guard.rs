@@ -1,11 +1,9 @@
 //! Keeps other sites away: a browser sends their requests with the cookies, the certificate and the network of its user.
 
-use std::net::IpAddr;
-
+use api::caller::known_hosts::{KnownHosts, host_name};
 use config::{Config, ConsoleAccess, RestAccess};
 use conventions::console::is_same_origin;
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 use super::arrival::Arrival;
@@ -50,26 +48,17 @@ pub(crate) fn check_sender(
     arrival: &Arrival,
     head: &Parts,
 ) -> Result<Sender, Refusal> {
-    let urls = config.advertise_client_urls.iter().filter_map(|url| url.host());
-    let names: Vec<&str> = urls.chain(config.host_names.iter().map(String::as_str)).collect();
-    check(&names, arrival, head)
+    check(&KnownHosts::of(config), arrival, head)
 }
 
-fn check(names: &[&str], arrival: &Arrival, head: &Parts) -> Result<Sender, Refusal> {
+fn check(hosts: &KnownHosts, arrival: &Arrival, head: &Parts) -> Result<Sender, Refusal> {
     const UNKNOWN_NAME: &str = "open the console by its IP address or with TLS, or add this host name to --host-whitelist, as in '*,NAME'; a proxy with TLS must send X-Forwarded-Proto\n";
     const OTHER_SITE: &str = "only the pages of the console may send this request\n";
     if arrival.is_relayed {
         return Ok(Sender::Accepted);
     }
-    let [site, origin, forwarded_scheme] =
-        ["sec-fetch-site", "origin", "x-forwarded-proto"].map(|name| text(&head.headers, name));
-    // With TLS, the browser has checked the name against the certificate. A page can claim that a proxy has ended TLS, but it
-    // cannot add `Sec-Fetch-Site`, which a browser does not send to a name without TLS.
-    let has_tls = arrival.transport == Transport::Tls
-        || forwarded_scheme == Some("https")
-            && site.is_some()
-            && (origin.is_none() || arrival.is_https);
-    if !has_tls && !is_own_host(&arrival.host, names) {
+    let [site, origin] = ["sec-fetch-site", "origin"].map(|name| text(&head.headers, name));
+    if !hosts.accepts(&arrival.host, arrival.transport == Transport::Tls, &head.headers) {
         return Err((StatusCode::MISDIRECTED_REQUEST, UNKNOWN_NAME));
     }
     if head.method == Method::GET || is_same_origin(site, origin, &arrival.host) {
@@ -77,29 +66,14 @@ fn check(names: &[&str], arrival: &Arrival, head: &Parts) -> Result<Sender, Refu
     }
     let origin = origin.filter(|_| site.is_none()).and_then(|it| Some(it.split_once("://")?.1));
     // All ports of a host share their cookies, so the proof would not stop a page on another port of the member.
-    let origin = origin.filter(|it| arrival.is_proxied || name(it) != name(&arrival.host));
+    let origin =
+        origin.filter(|it| arrival.is_proxied || host_name(it) != host_name(&arrival.host));
     match origin {
-        Some(origin) if arrival.is_https || is_own_host(origin, names) => Ok(Sender::NeedsProof),
+        Some(origin) if arrival.is_https || hosts.contains(origin) => Ok(Sender::NeedsProof),
         // Another site may have pointed its name at the proxy.
         Some(_) => Err((StatusCode::FORBIDDEN, UNKNOWN_NAME)),
         None => Err((StatusCode::FORBIDDEN, OTHER_SITE)),
     }
-}
-
-/// Another site can point its own name at a member (DNS rebinding), but no address, and none of these names.
-fn is_own_host(host: &str, names: &[&str]) -> bool {
-    let Some(own) = name(host) else { return false };
-    // nginx sends the name of its `upstream` block. No site has a name without a dot, and no member the default port.
-    let is_upstream = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
-    is_upstream
-        || own.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || own == "localhost"
-        || names.iter().any(|name| *name != "*" && name.eq_ignore_ascii_case(&own))
-}
-
-/// A host without its port.
-fn name(host: &str) -> Option<String> {
-    Some(host.parse::<Authority>().ok()?.host().to_ascii_lowercase())
 }
 
 pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -116,18 +90,6 @@ pub(crate) fn add_headers(headers: &mut HeaderMap) {
 }
 
 #[test]
-fn only_addresses_and_known_names_are_hosts() {
-    let is_own = |host| is_own_host(host, &["*", "store.example"]);
-    for host in ["127.0.0.1:2379", "[::1]:2379", "localhost", "Store.Example:1", "members"] {
-        assert!(is_own(host), "{host}");
-    }
-    let others = ["other.example", "127.0.0.1.other.example", "localhost.other.example"];
-    for host in others.into_iter().chain(["", "*", "members:2379", "members."]) {
-        assert!(!is_own(host), "{host}");
-    }
-}
-
-#[test]
 fn a_proxy_lets_the_forms_of_the_console_pass_and_no_others() {
     use http::Version;
     let send = |version, headers: &str| {
@@ -135,7 +97,8 @@ fn a_proxy_lets_the_forms_of_the_console_pass_and_no_others() {
         let request = http::Request::post("/ui/edit").version(version);
         let request = headers.fold(request, |request, (name, value)| request.header(name, value));
         let (head, ()) = request.body(()).expect("valid headers").into_parts();
-        let checked = check(&["store.example"], &Arrival::of(Transport::Plain, &head), &head);
+        let hosts = KnownHosts::new(["store.example"]);
+        let checked = check(&hosts, &Arrival::of(Transport::Plain, &head), &head);
         checked.map_err(|(status, _)| status.as_u16())
     };
     let (accepted, needs_proof) = (Ok(Sender::Accepted), Ok(Sender::NeedsProof));

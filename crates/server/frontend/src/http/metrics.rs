@@ -14,6 +14,7 @@ use telemetry::flight;
 use telemetry::metrics::{Counted, METRICS};
 
 use super::keyspace_api::{DefaultApi, RoutedApi};
+use super::page_guard::UnknownHost;
 use super::{get, process};
 
 const PROMETHEUS: HeaderValue =
@@ -23,15 +24,17 @@ const PROMETHEUS: HeaderValue =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listener {
     Clients,
-    /// Its callers need no certificate, even if clients do.
+    /// Its callers need no certificate, even if clients do. It shows no part of a key.
     Monitoring,
 }
 
 pub(super) fn routes(listener: Listener) -> Router<Arc<ClusterApi>> {
     let metrics = async move |State(cluster): State<Arc<ClusterApi>>,
                               RoutedApi(api): RoutedApi,
-                              Extension(caller): Extension<Caller>| {
-        metrics(&cluster, &api, &caller, listener)
+                              Extension(caller): Extension<Caller>,
+                              unknown_host: Option<Extension<UnknownHost>>| {
+        let shows_keys = listener == Listener::Clients && unknown_host.is_none();
+        metrics(&cluster, &api, &caller, listener, shows_keys)
     };
     let repairs = async |State(cluster): State<Arc<ClusterApi>>, _: DefaultApi| {
         let findings = serde_json::json!(cluster.repair_findings().await);
@@ -52,6 +55,7 @@ fn metrics(
     api: &KeyspaceApi,
     caller: &Caller,
     listener: Listener,
+    shows_keys: bool,
 ) -> Response {
     let _running = Counted::new(&METRICS.probes.scrapes_running);
     // Tenants can reach the port for clients, and must not learn of each other there.
@@ -69,9 +73,7 @@ fn metrics(
     METRICS.data.engine.measure();
     let mut text = with_counters(cluster.gauges());
     text.push_str(&of_keyspaces);
-    let is_stranger =
-        listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
-    if !is_stranger {
+    if shows_keys {
         let prefixes = cluster.prefixes(api, caller).into_iter().map(|count| GaugeValue {
             labels: vec![("prefix", count.prefix.escape_ascii().to_string())],
             value: count.requests,

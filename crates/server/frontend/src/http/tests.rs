@@ -93,7 +93,7 @@ async fn only_get_is_allowed_and_other_paths_do_not_exist() {
 }
 
 #[tokio::test]
-async fn browsers_of_any_origin_are_let_in() {
+async fn cors_with_a_star_sends_the_headers_of_etcd() {
     let member = TestServer::start().await;
     for (method, path) in [("OPTIONS", "/nope"), ("GET", "/nope"), ("GET", "/version")] {
         let (head, body) = ask(&member, method, path).await;
@@ -108,24 +108,6 @@ async fn browsers_of_any_origin_are_let_in() {
         );
         assert_eq!(method == "OPTIONS", head.status() == 200 && body.is_empty(), "{path}");
     }
-}
-
-#[tokio::test]
-async fn only_pages_of_allowed_origins_may_open_a_websocket() {
-    let member = TestServer::start().await;
-    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
-    let services = Services::new(Arc::clone(&api), member.shutdown.clone());
-    let router = router(api, Origins(["http://good:80".to_owned()].into()), Some(services));
-    let status = async |origin: &str| {
-        let request = http::Request::get("/v3/watch")
-            .header("connection", "upgrade")
-            .header("upgrade", "websocket")
-            .header("origin", origin);
-        let request = request.body(Body::empty()).expect("a request");
-        router.clone().oneshot(request).await.expect("never fails").status()
-    };
-    assert_eq!(status("http://evil:80").await, StatusCode::FORBIDDEN);
-    assert_ne!(status("http://good:80").await, StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]

@@ -9,8 +9,9 @@ use std::time::Duration;
 use admission::{Admission, Shares};
 use anyhow::{Context as _, Result};
 use config::Config;
+use frontend::http::PageGuard;
 use frontend::http::waiting::Router;
-use frontend::listen::{Frontend, ListenSettings, Routes};
+use frontend::listen::{Frontend, ListenSettings};
 use peer_dial::Dialer;
 use telemetry::shutdown::Shutdown;
 use tls::TlsFiles;
@@ -34,19 +35,18 @@ pub(super) async fn serve_during<T>(
     let (admission, shutdown) =
         (Arc::new(Admission::new(Shares::new(&config.limits))), Shutdown::default());
     let _threads = shutdown.aborted.drop_guard_ref();
-    let start = |sockets: Vec<Socket>, http, tls, settings| {
-        let routes = Routes { grpc: None, http };
-        let endpoints = sockets.into_iter().map(|socket| socket.endpoint(&routes, &routes, tls));
+    let start = |sockets: Vec<Socket>, http: Router, guard: PageGuard, tls, settings| {
+        let endpoints = sockets.into_iter().map(|socket| socket.http_endpoint(&http, &guard, tls));
         let settings = ListenSettings { threads: 1, grace: Duration::ZERO, ..settings };
         Frontend::start(endpoints.collect(), &shutdown, &settings).context("start to serve probes")
     };
     let settings = ListenSettings::for_peers(config, &admission);
-    let peers = start(sockets.peers, peers, &tls.members, settings)?;
+    let peers = start(sockets.peers, peers, PageGuard::for_peers(config), &tls.members, settings)?;
     let others =
         [sockets.clients, sockets.http, sockets.monitoring].into_iter().flatten().collect();
     let settings =
         ListenSettings { holds_grpc_clients: true, ..ListenSettings::new(config, &admission) };
-    let probes = start(others, probes, &tls.clients, settings)?;
+    let probes = start(others, probes, PageGuard::for_clients(config), &tls.clients, settings)?;
 
     let ended = wait(dialer).await;
     shutdown.draining.cancel();

@@ -7,7 +7,8 @@ use api::ClusterApi;
 use config::{Config, ListenSocket, Listeners, Schemes, Url};
 use console::{Console, Transport};
 use frontend::grpc::Services;
-use frontend::http::{self, HostNames, Origins};
+use frontend::http::waiting::Router;
+use frontend::http::{self, HostNames, Origins, PageGuard};
 use frontend::listen::{Bound, Endpoint, Routes};
 use tls::ServerTls;
 use tokio_util::sync::CancellationToken;
@@ -58,13 +59,20 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// `plain` serves the connections without TLS.
-    pub(super) fn endpoint(
+    /// An endpoint without gRPC and without the console.
+    pub(super) fn http_endpoint(
         self,
-        routes: &Routes,
-        plain: &Routes,
+        http: &Router,
+        guard: &PageGuard,
         tls: &Option<ServerTls>,
     ) -> Endpoint {
+        let routes = |has_tls| Routes { grpc: None, http: guard.protect(http.clone(), has_tls) };
+
+        self.endpoint(&routes(true), &routes(false), tls)
+    }
+
+    /// `plain` serves the connections without TLS.
+    fn endpoint(self, routes: &Routes, plain: &Routes, tls: &Option<ServerTls>) -> Endpoint {
         let (routes, tls, plain_routes) = match self.schemes {
             Schemes::Plain => (plain, None, None),
             Schemes::Tls => (routes, tls.clone(), None),
@@ -110,11 +118,13 @@ impl Sockets {
     ) -> Vec<Endpoint> {
         let full = http::router(Arc::clone(cluster), origins, Some(services.clone()));
         let names = HostNames(cluster.config().host_names.clone().into());
+        let guard = PageGuard::for_clients(&cluster.config());
         let console = Console::new(Arc::clone(cluster), stopping.clone());
         let full = console.redirect_root(full);
         let routes = |transport: Transport| {
+            let guarded = |http| guard.protect(http, transport == Transport::Tls);
             // The console is outside of the CORS headers: no other page may read it.
-            let full = full.clone().merge(console.router(transport));
+            let full = guarded(full.clone()).merge(console.router(transport));
             // HTTP with listeners of its own is not served beside gRPC as well.
             let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
             let protect = |http| match transport {
@@ -124,8 +134,8 @@ impl Sockets {
             [
                 Routes { grpc: Some(services.clone()), http: protect(beside_grpc) },
                 Routes { grpc: None, http: protect(full) },
-                // As in etcd, any host is allowed: probes and scrapers use the address of a pod.
-                Routes { grpc: None, http: http::monitoring(Arc::clone(cluster)) },
+                // As in etcd, the list of names is no limit here: probes use the address of a pod.
+                Routes { grpc: None, http: guarded(http::monitoring(Arc::clone(cluster))) },
             ]
         };
         let routes = routes(Transport::Tls).into_iter().zip(routes(Transport::Plain));

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use testkit::http1::get as http;
 use testkit::ports::free_ports;
-use testkit::{PATIENCE, http1};
+use testkit::programs::{bare, metastore};
+use testkit::{Follow, PATIENCE, Running, http1};
 
 use crate::knobs::member::{get, put, start};
 
@@ -16,9 +18,14 @@ fn head_for_origin(port: u16, origin: &str) -> String {
     response.unwrap().head.to_ascii_lowercase()
 }
 
-/// Status and body of a GET request from an origin that no test allows.
-fn http(port: u16, path: &str) -> (u16, String) {
-    http1::send(port, &format!("GET {path}"), "Origin: http://nobody\r\n", "")
+/// Status and body of a GET request for this host, with further headers.
+fn get_by_name(port: u16, host: &str, path: &str, headers: &str) -> (u16, String) {
+    let request = http1::request(&format!("GET {path}"), headers, "");
+    let request = request.replace("Host: x", &format!("Host: {host}"));
+
+    let socket = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let response = http1::exchange(socket, &request).unwrap();
+    (response.status, response.body)
 }
 
 const NOT_FOUND: &str = "404 page not found\n";
@@ -69,7 +76,62 @@ async fn the_client_listener_serves_http_by_default_to_allowed_origins() {
     let head = head_for_origin(member.client_port, "http://b.example");
     assert!(head.contains(allowed), "{head}");
     let head = head_for_origin(member.client_port, "http://c.example");
-    assert!(!head.contains("access-control"), "{head}");
+    assert!(head.starts_with("http/1.1 403") && !head.contains("access-control"), "{head}");
+}
+
+#[test]
+fn each_listener_rejects_other_sites_and_serves_programs_by_any_name() {
+    let [http_port, metrics_port] = free_ports();
+    let member = start(&[
+        &format!("--listen-client-http-urls=http://127.0.0.1:{http_port}"),
+        &format!("--listen-metrics-urls=http://127.0.0.1:{metrics_port}"),
+        "--host-whitelist=*,listed.test",
+    ]);
+    let browser = "User-Agent: Mozilla/5.0\r\n";
+
+    for (port, of_etcd, own) in [
+        (http_port, "/version", "/kv/?prefix"),
+        (metrics_port, "/metrics", "/debug/flight-recorder"),
+        (member.peer_port, "/members", "/metastore/peer/v1/progress"),
+    ] {
+        let (status, why) = get_by_name(port, "localhost", of_etcd, "Origin: http://a.test\r\n");
+        assert!(status == 403 && why.contains("--cors"), "{of_etcd}: {status} {why}");
+
+        let (status, why) = get_by_name(port, "a.test:1", own, browser);
+        assert!(status == 421 && why.contains("--host-whitelist"), "{own}: {status} {why}");
+
+        assert_ne!(get_by_name(port, "listed.test:1", own, browser).0, 421, "{own}");
+        assert_eq!(get_by_name(port, "a.test:1", of_etcd, browser).0, 200, "{of_etcd}");
+        assert_eq!(get_by_name(port, "a.test:1", "/v2/keys", browser), is(404, NOT_FOUND));
+    }
+}
+
+#[test]
+fn a_member_that_waits_for_its_cluster_rejects_other_sites() {
+    let [client, peer, absent] = free_ports();
+    let url = |port| format!("http://127.0.0.1:{port}");
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = bare(metastore(), folder.path());
+    command.args([
+        format!("--listen-client-urls={}", url(client)),
+        format!("--advertise-client-urls={}", url(client)),
+        format!("--listen-peer-urls={}", url(peer)),
+        format!("--initial-advertise-peer-urls={}", url(peer)),
+        format!("--initial-cluster=default={},absent={}", url(peer), url(absent)),
+        "--initial-cluster-state=auto".to_owned(),
+    ]);
+    let _member = Running::start(&mut command, Follow::Stderr).unwrap();
+
+    e2e::until("the member waits", async || {
+        let response = http1::try_send(client, "GET /readyz", "", "").ok()?;
+        response.body.contains("place failed").then_some(())
+    });
+
+    for port in [client, peer] {
+        assert_eq!(get_by_name(port, "localhost", "/version", "Origin: null\r\n").0, 403);
+    }
+    assert_eq!(get_by_name(client, "a.test:1", "/debug/repairs", "").0, 421);
+    assert_eq!(get_by_name(client, "a.test:1", "/livez", ""), is(200, "ok\n"));
 }
 
 #[tokio::test]

@@ -194,15 +194,22 @@ async fn only_who_may_read_all_keys_sees_prefixes() {
 }
 
 #[tokio::test]
-async fn monitoring_sees_no_prefixes_if_clients_need_certificates() {
-    for (flag, is_shown) in [("--log-level=info", true), ("--client-cert-auth", false)] {
-        let [monitoring] = free_ports();
-        let urls = format!("--listen-metrics-urls=http://127.0.0.1:{monitoring}");
-        // The URL for clients has no TLS here, so that the test needs no certificate.
-        let member = Member::start(&[flag, &urls]);
-        put_until_counted(&member).await;
-        assert_eq!(get(monitoring, "/metrics").1.contains(PREFIX), is_shown, "{flag}");
+async fn neither_monitoring_nor_an_unknown_host_name_sees_a_part_of_a_key() {
+    let [monitoring] = free_ports();
+    let member = Member::start(&[&format!("--listen-metrics-urls=http://127.0.0.1:{monitoring}")]);
+    put_until_counted(&member).await;
+
+    let debug = ["/debug/flight-recorder", "/debug/repairs", "/debug/metrics-baseline"];
+    for path in ["/metrics", "/health", "/readyz?verbose"].into_iter().chain(debug) {
+        let (status, text) = get(monitoring, path);
+        assert!(status == 200 && !text.contains("registry"), "{path}: {status} {text}");
     }
+
+    let request = testkit::http1::request("GET /metrics", "", "");
+    let request = request.replace("Host: x", "Host: other.test");
+    let socket = std::net::TcpStream::connect(("127.0.0.1", member.client_port)).expect("connect");
+    let text = testkit::http1::exchange(socket, &request).expect("a response").body;
+    assert!(text.contains("\netcd_server_has_leader 1\n") && !text.contains("registry"), "{text}");
 }
 
 #[tokio::test]

@@ -103,6 +103,5 @@ fn only_a_browser_is_sent_from_the_root_to_a_console_that_is_on() {
         let response = send(member, line, headers);
 
         assert_eq!((response.status, response.body.as_str()), (404, "404 page not found\n"));
-        assert!(response.head.contains("access-control-allow-origin"), "{}", response.head);
     }
 }
