@@ -43,8 +43,12 @@ certManager:
   enabled: false
   # The issuer of `clients` and `admin`, such as { kind: ClusterIssuer, name: company }. If empty, the chart creates a CA.
   issuerRef: {}
-# Needed only for the names in these certificates.
+# For the names in these certificates, and in the flag host-whitelist.
 clusterDomain: cluster.local
+
+networkPolicy:
+  # Without TLS between members, lets only members reach the peer port. Turn it off if your own policies do that.
+  enabled: true
 
 auth:
   # A secret with the password of the user root. A hook creates that user, and enables authentication.

@@ -1,6 +1,31 @@
 # Three members for the namespace `example`: the chart in deploy/helm without its hooks. docs/operations/helm.md says how to resize them.
 # helm template example deploy/helm --namespace example --no-hooks
 ---
+# Source: metastore/templates/network-policy.yaml
+# Whoever reaches a peer port without TLS can act as a member, and needs no password.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: example-metastore-peer-port
+  labels:
+    app.kubernetes.io/name: "metastore"
+    app.kubernetes.io/instance: "example"
+spec:
+  podSelector:
+    matchLabels: { app: "example-metastore" }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: { app: "example-metastore" }
+      ports:
+        - { port: 2380 }
+    # All other ports stay open, for tenants and sidecars too. A network plugin without `endPort` opens the first of each range.
+    - ports:
+        - { port: 1, endPort: 2378 }
+        - { port: 2379 }
+        - { port: 2381, endPort: 65535 }
+---
 # Source: metastore/templates/services.yaml
 # Maintenance of nodes takes one member at a time.
 apiVersion: policy/v1
@@ -56,7 +81,7 @@ metadata:
     app.kubernetes.io/name: "metastore"
     app.kubernetes.io/instance: "example"
   annotations:
-    checksum/pod: "b2ab0c5b5ed3ccd924b7d775a9c2b1210680d2d560a698a187d6b6b25e59d13d"
+    checksum/pod: "bd0b2ad94d5d00a4bdd69c3fcaae00873c570b3e8925d50276a8fdbae906a66e"
 spec:
   serviceName: example-metastore-members
   replicas: 3
@@ -110,6 +135,7 @@ spec:
             - --listen-peer-urls=http://0.0.0.0:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
             - "--auto-compaction-retention=1h"
+            - "--host-whitelist=*,example-metastore,example-metastore.example,example-metastore.example.svc,example-metastore.example.svc.cluster.local,example-metastore-members,example-metastore-members.example,example-metastore-members.example.svc,example-metastore-members.example.svc.cluster.local,$(POD).example-metastore-members,$(POD).example-metastore-members.example,$(POD).example-metastore-members.example.svc,$(POD).example-metastore-members.example.svc.cluster.local"
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }

@@ -24,7 +24,25 @@
 {{- $flags := .Values.flags | default dict }}
 {{- /* `auto` forms a new cluster and joins one. With the other states, an added pod could not take its place. */}}
 {{- if has (get $flags "initial-cluster-state" | toString) (list "new" "existing") }}{{ $flags = omit $flags "initial-cluster-state" }}{{ end }}
+{{- /* A list without `*` is a limit that the values have chosen, and a flag would conflict with its variable. */}}
+{{- $hosts := get $flags "host-whitelist" | default "*" | include "metastore.text" | nospace | splitList "," }}
+{{- $hasVariable := regexMatch `"name":"(ETCD|METASTORE)_HOST_WHITELIST"` (toJson .Values.env) }}
+{{- if and (has "*" $hosts) (not $hasVariable) }}
+{{- $flags = set (deepCopy $flags) "host-whitelist" (concat $hosts (include "metastore.serviceHosts" . | fromJsonArray)) }}
+{{- end }}
 {{- include "metastore.flagsOf" $flags }}
+{{- end }}
+
+{{- /* The names of both Services and of the pod, in each form that DNS resolves. REST and the console need them without TLS. */ -}}
+{{- define "metastore.serviceHosts" -}}
+{{- $name := include "metastore.name" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $hosts := list }}
+{{- range list $name (printf "%s-members" $name) (printf "$(POD).%s-members" $name) }}
+{{- $service := printf "%s.%s.svc" . $namespace }}
+{{- $hosts = concat $hosts (list . (printf "%s.%s" . $namespace) $service (printf "%s.%s" $service ($.Values.clusterDomain | default "cluster.local"))) }}
+{{- end }}
+{{- toJson $hosts }}
 {{- end }}
 
 {{- /* A restore skips revisions by default, so that clients which have seen later ones list their keys again. */ -}}

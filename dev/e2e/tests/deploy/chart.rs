@@ -17,6 +17,7 @@ use testkit::programs::metastore;
 use testkit::programs::{bare, checkout, skipped};
 use testkit::{PATIENCE, Running, ServeError, http1};
 
+use crate::container::succeed;
 use crate::deployment::values;
 
 const MANIFEST: &str = "deploy/kubernetes/cluster.yaml";
@@ -217,6 +218,90 @@ fn the_issuer_of_clients_never_signs_for_members() {
         ["clients", "admin", "members"].map(issuer),
         ["company", "company", "example-metastore-members"]
     );
+}
+
+#[test]
+fn only_members_reach_a_peer_port_without_tls() {
+    let Some(rendered) = render("auth: { rootPassword: { secret: root } }") else { return };
+    let policy = &object(&rendered, "NetworkPolicy")["spec"];
+    let members = &object(&rendered, "StatefulSet")["spec"]["selector"];
+
+    assert_eq!(policy["podSelector"], *members);
+    assert_eq!(sources(policy, 2380), [json!([{ "podSelector": members }])]);
+    for port in [2379, 2381, 2479] {
+        assert_eq!(sources(policy, port), [Value::Null], "everybody reaches {port}");
+    }
+
+    for values in ["networkPolicy: { enabled: false }", "certManager: { enabled: true }"] {
+        assert!(!render(values).expect("Helm has run").contains("NetworkPolicy"), "{values}");
+    }
+}
+
+/// The `from` of each rule of a NetworkPolicy that opens this port.
+fn sources(policy: &Value, port: u64) -> Vec<Value> {
+    let has_port = |range: &Value| {
+        let first = range["port"].as_u64().expect("a number");
+        (first..=range["endPort"].as_u64().unwrap_or(first)).contains(&port)
+    };
+
+    let rules = policy["ingress"].as_array().expect("rules").iter();
+    let rules = rules.filter(|rule| rule["ports"].as_array().expect("ports").iter().any(has_port));
+    rules.map(|rule| rule["from"].clone()).collect()
+}
+
+#[test]
+fn the_policy_opens_no_port_that_another_policy_has_closed() {
+    // `helm template` looks nothing up, so a copy of the chart takes the policies from its values.
+    let folder = tempfile::tempdir().expect("make a folder");
+    let chart = folder.path().join("chart");
+    succeed(Command::new("cp").arg("-r").arg(checkout().join("deploy/helm")).arg(&chart));
+
+    let path = chart.join("templates/network-policy.yaml");
+    let lookup = r#"lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace """#;
+    let text = std::fs::read_to_string(&path).expect("the template");
+    std::fs::write(path, text.replace(lookup, ".Values.found")).expect("written");
+    let template = ["template", "a", chart.to_str().expect("text"), "--values=-"];
+
+    let expression = |it: Value| json!({ "matchExpressions": [it] });
+    #[rustfmt::skip]
+    let policies = [
+        ("deny", "Ingress", json!({}), false),
+        ("deny", "Egress", json!({}), true),
+        ("a-metastore-peer-port", "Ingress", json!({}), true),
+        ("own", "Ingress", json!({"matchLabels": {"app": "a-metastore"}}), false),
+        ("own", "Ingress", json!({"matchLabels": {"app": "shop"}}), true),
+        ("own", "Ingress", expression(json!({"key": "app", "operator": "Exists"})), false),
+        ("own", "Ingress", expression(json!({"key": "app", "operator": "In", "values": ["b"]})), true),
+        ("own", "Ingress", expression(json!({"key": "c", "operator": "NotIn", "values": ["b"]})), false),
+    ];
+    for (name, kind, selector, is_open) in policies {
+        let spec = json!({"podSelector": selector, "policyTypes": [kind]});
+        let values = json!({"found": {"items": [{"metadata": {"name": name}, "spec": spec}]}});
+        let Some(rendered) = helm(&template, &values.to_string()) else { return };
+
+        let policy = &object(&rendered.expect("a rendering"), "NetworkPolicy")["spec"];
+        assert_eq!(sources(policy, 2379).len(), usize::from(is_open), "{values}");
+        assert_eq!(sources(policy, 2380).len(), 1, "{values}");
+    }
+}
+
+#[test]
+fn the_names_of_the_services_join_a_host_list_that_is_no_limit() {
+    let hosts = |values: &str| -> Option<Vec<String>> {
+        let flags = flags(&render(values)?);
+        let lists = flags.iter().filter_map(|flag| flag.strip_prefix("--host-whitelist="));
+        Some(lists.flat_map(|list| list.split(',')).map(str::to_owned).collect())
+    };
+
+    let Some(joined) = hosts("flags: { host-whitelist: '*,shop.test' }") else { return };
+    for host in
+        ["*", "shop.test", "example-metastore", "example-metastore.example.svc.cluster.local"]
+    {
+        assert!(joined.iter().any(|it| it == host), "no {host} in {joined:?}");
+    }
+
+    assert_eq!(hosts("flags: { host-whitelist: [shop.test] }"), Some(vec!["shop.test".to_owned()]));
+    assert_eq!(hosts("env: [{ name: ETCD_HOST_WHITELIST, value: a }]"), Some(Vec::new()));
 }
 
 #[test]
