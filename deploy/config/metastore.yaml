@@ -1,6 +1,6 @@
 # All settings of a member, with their defaults: metastore --config-file metastore.yaml
 #
-# To change a setting, remove the # before its name. The names are those of the flags, which are ignored
+# To change a setting, remove the # before its name. The names are those of the flags, which are not read
 # if there is a file. Numbers stand bare, and all texts are in quotes. `metastore config check` finds
 # mistakes, and `metastore config show` prints the settings of a start with flags in this form.
 #
@@ -477,11 +477,13 @@
 # Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed.
 #cipher-suites: []
 
-# Allowed origins of web pages. * allows all.
-#cors: "*"
+# Origins of the web pages of other sites that may use this member. * allows all, which is etcd's
+# default.
+#cors: ""
 
 # Host names and IP addresses that HTTP requests without TLS may use for this member. * allows all,
-# except that the console needs its host name listed. It does not apply to --listen-metrics-urls.
+# except that web pages and the GET requests of the REST API need an IP address, localhost, or a name
+# that is advertised or listed. It does not apply to --listen-metrics-urls.
 #host-whitelist: "*"
 
 # Minimum TLS version: TLS1.2 or TLS1.3.
@@ -500,6 +502,14 @@
 
 # Seconds for which a simple token is valid after its last use.
 #auth-token-ttl: 300
+
+# Close each keyspace that has no authentication, as if the keyspace default had it on. Only the
+# roots of default, or the certificate root, and the certificates that are registered with the
+# keyspace may use it.
+#require-auth: false
+
+# Tenants that everybody may use while they have no authentication, although the cluster requires it.
+#open-keyspaces: ""
 
 # --- Audit log ------------------------------------------------------------
 

@@ -9,10 +9,11 @@ use config::{
 use metastore::cli::{Outcome, decide};
 
 /// The flags of etcd that have another default here. `docs/compat.md` says why.
-const OTHER_DEFAULTS: [&str; 7] = [
+const OTHER_DEFAULTS: [&str; 8] = [
     "compaction-batch-limit",
     "compaction-sleep-interval",
     "corrupt-check-time",
+    "cors",
     "grpc-keepalive-min-time",
     "max-wals",
     "raft-read-timeout",
