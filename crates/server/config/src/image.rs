@@ -24,7 +24,7 @@ const DATA_NAMES: [&str; 2] = ["member", "MANIFEST"];
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     /// The data directory in the volume that the image declares.
-    pub(crate) own_data_dir: PathBuf,
+    own_data_dir: PathBuf,
     root: PathBuf,
     working_dir: PathBuf,
     mount_points: Vec<PathBuf>,

@@ -77,11 +77,6 @@ impl Settings {
         Ok(self.data_dir.clone())
     }
 
-    /// Whether the data directory is the one in the volume that the container image declares.
-    pub fn uses_volume_of_image(&self) -> bool {
-        self.image.as_ref().is_some_and(|image| image.own_data_dir == self.data_dir)
-    }
-
     pub(super) fn set(&mut self, name: &'static str, value: Value, source: Source) {
         self.values.insert(name, value);
         self.sources.insert(name, source);
