@@ -34,7 +34,8 @@
 //! So [`replay`](replay::replay) takes the highest `synced_through` of *any* valid record, in any segment,
 //! as the *covered* number: every record up to it must be there, and of those after it the whole ones are
 //! kept. No record covers the last one before a crash, so an idle or stopping member writes an empty
-//! record after it.
+//! record after it. A disk can lose that record together with the last writes, so the end of a
+//! log at rest also has a [witness](needs_witness) outside it.
 //!
 //! # Writing after a crash
 //!
@@ -78,6 +79,7 @@ pub mod record;
 pub mod replay;
 pub mod segment;
 pub mod terms;
+mod witness;
 pub mod writer;
 
 pub use end::{EndSearch, LogEnd};
@@ -86,4 +88,5 @@ pub use record::{Entry, EntryKind, HardState, LogRecord, SnapshotMark};
 pub use replay::{CheckedLog, IndexedEntry, Recovered, Replay, ReplayError, SegmentSource, replay};
 pub use segment::Segment;
 pub use terms::Terms;
+pub use witness::needs_witness;
 pub use writer::Writer;

@@ -32,11 +32,13 @@ mod cluster;
 pub mod keyspace;
 mod kv;
 mod lease;
+mod outline;
 mod properties;
 
 pub use cluster::{Alarm, ClusterVersion, Downgrade, MemberUpdate, Publish, RaiseLevel};
 pub use kv::{Compact, Compare, DeleteRange, Put, Range, Replay, Txn, TxnOp, TxnOperation};
 pub use lease::{LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke};
+pub use outline::only_passes_time;
 pub(crate) use properties::{Adds, Changes, Needs};
 
 /// The version of the batch encoding that this program writes.
@@ -283,14 +285,21 @@ pub fn batch_time(batch: &[u8]) -> Result<ClusterTime, CommandError> {
 
 /// The requests of a batch, without decoding its commands. Ends at the first byte that cannot be read.
 pub fn request_ids(batch: &[u8]) -> impl Iterator<Item = RequestId> {
+    encoded_commands(batch).map_while(|command| {
+        // The id is the first field, and never 0.
+        let (&REQUEST_KEY, id) = command.split_first()? else { return None };
+        Some(RequestId(u64::from_le_bytes(*id.first_chunk()?)))
+    })
+}
+
+/// The commands of a batch. Ends at the first byte that cannot be read.
+fn encoded_commands(batch: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = batch.get(BATCH_HEADER_BYTES..).unwrap_or_default();
     std::iter::from_fn(move || {
         let len = usize::try_from(prost::encoding::decode_varint(&mut rest).ok()?).ok()?;
         let (command, after) = rest.split_at_checked(len)?;
         rest = after;
-        // The id is the first field, and never 0.
-        let (&REQUEST_KEY, id) = command.split_first()? else { return None };
-        Some(RequestId(u64::from_le_bytes(*id.first_chunk()?)))
+        Some(command)
     })
 }
 

@@ -318,8 +318,7 @@ impl LogDisk {
     /// # Errors
     /// [`LogError::Stopped`] if the disk has failed, which was reported before.
     pub fn append(&mut self, write: LogWrite) -> Result<(), LogError> {
-        let write = self.seal(write);
-        self.shared.append(write, false).map(drop)
+        self.hand_over(write, false).map(drop)
     }
 
     /// The same, but a small write to an idle and fast disk wakes no thread. Returns `true` then, and the caller must
@@ -328,8 +327,13 @@ impl LogDisk {
     /// # Errors
     /// As for [`LogDisk::append`].
     pub fn append_inline(&mut self, write: LogWrite) -> Result<bool, LogError> {
+        self.hand_over(write, true)
+    }
+
+    fn hand_over(&mut self, write: LogWrite, has_inline_writer: bool) -> Result<bool, LogError> {
+        let needs_witness = needs_witness(&write);
         let write = self.seal(write);
-        self.shared.append(write, true)
+        self.shared.append(write, needs_witness, has_inline_writer)
     }
 
     pub fn inline_writer(&self) -> InlineWriter {

@@ -67,7 +67,8 @@ pub fn check_recorded(data_dir: &DataDir, log: &CheckedLog<Segments>) -> Result<
         return Err(LogStartError::Other);
     }
 
-    let missing = log.ends().pop().map_or(Ok(None), |end| data_dir.missing_log_end(end))?;
+    let missing =
+        log.ends().pop().map_or(Ok(None), |end| data_dir.missing_log_end(end, log.cut()))?;
     missing.map_or(Ok(()), |place| Err(LogStartError::Short(place)))
 }
 

@@ -1,11 +1,16 @@
-//! Records outside the log how far it reaches, because a log without its newest file looks whole.
+//! Records outside the log how far it reaches, because a log without its newest file or its last
+//! block looks whole.
 //!
 //! ```text
-//! a segment is durable, or the member stops ─▶ DIRECTORY: segment 7, its size, its last record
+//! a segment is durable ─┐
+//! the log is at rest ───┼─▶ DIRECTORY: segment 7, its size, how far its records reach
+//! the member stops ─────┘
 //! ```
 //!
 //! No write waits for the record. So it may lag behind the log, as it does after a run of an older
 //! release, but it is never ahead.
+
+use std::time::Instant;
 
 use replication::messages::SegmentId;
 use replication::wal::replay::Place;
@@ -16,7 +21,7 @@ use crate::log_disk::{DurableEnd, segment_path};
 
 impl DataDir {
     pub(super) fn record_log_end(&self) -> Result<(), FileError> {
-        let end = self.log_changes.end();
+        let end = self.log_changes.end(Instant::now());
         if end.is_none() || end == self.own.lock().content.log_end {
             return Ok(());
         }
@@ -24,16 +29,21 @@ impl DataDir {
         self.edit_record(|it| it.log_end = end)
     }
 
-    /// Where records are missing from a log whose last whole record ends at `found`.
+    /// Where records are missing from a log whose last whole record ends at `found`, and whose torn
+    /// tail begins at `cut`.
     ///
     /// # Errors
     /// The size of the segment cannot be read.
-    pub fn missing_log_end(&self, found: Place) -> Result<Option<Place>, FileError> {
+    pub fn missing_log_end(
+        &self,
+        found: Place,
+        cut: Option<Place>,
+    ) -> Result<Option<Place>, FileError> {
         let Some(recorded) = self.own.lock().content.log_end else { return Ok(None) };
 
         let path = segment_path(&self.log, found.segment);
         let file = path.metadata().map_err(FileError::new("read", &path))?;
-        Ok(missing(recorded, found, file.len()))
+        Ok(missing(recorded, found, file.len()).or(cut.filter(|cut| is_before(*cut, recorded))))
     }
 }
 
@@ -45,8 +55,11 @@ fn missing(recorded: DurableEnd, found: Place, file_bytes: u64) -> Option<Place>
 
     // A startup on a full disk trims the file to its records, and has no room to note that.
     let is_short = file_bytes < recorded.file_bytes && file_bytes != found.offset;
-    // The recorded write itself may be damaged: the last one before a stop has no content.
-    (is_short || found.offset < recorded.offset).then_some(found)
+    (is_short || is_before(found, recorded)).then_some(found)
+}
+
+fn is_before(place: Place, recorded: DurableEnd) -> bool {
+    (place.segment.0, place.offset) < (recorded.segment, recorded.offset)
 }
 
 #[test]

@@ -12,7 +12,7 @@ use replication::messages::{LogWrite, SegmentId};
 
 use super::segment_files::{SegmentFiles, segment_name};
 use super::state::{BatchTimes, DiskState, Spare};
-use super::{LogDir, LogError, LogEvent, LogOptions};
+use super::{DurableEnd, LogDir, LogError, LogEvent, LogOptions};
 use crate::files::FileError;
 
 /// Log writes that were appended and not yet reported. `append` blocks at this number until the
@@ -77,6 +77,7 @@ impl Shared {
     pub(crate) fn append(
         &self,
         write: LogWrite,
+        needs_witness: bool,
         has_inline_writer: bool,
     ) -> Result<bool, LogError> {
         let mut state = self.lock();
@@ -87,7 +88,7 @@ impl Shared {
             return Err(LogError::Stopped);
         }
         let could_fill = state.can_fill(self.timing.fill_step_bytes);
-        state.enqueue(write);
+        state.enqueue(write, needs_witness);
         if !could_fill && state.can_fill(self.timing.fill_step_bytes) {
             self.prepare.notify_one();
         }
@@ -185,9 +186,11 @@ impl Shared {
                 let mut state = self.lock();
                 let was_full = state.unreported.len() >= LOG_WRITES_IN_FLIGHT_MAX;
                 let segment = state.durable.map(|it| it.segment);
-                state.finish_batch(batch, times);
+                let needs_witness = state.finish_batch(batch, times);
                 if state.durable.map(|it| it.segment) != segment {
                     self.report_end(&state);
+                } else if needs_witness && let Some(end) = self.durable_end(&state) {
+                    self.options.changes.report_end_at_rest(end, Instant::now());
                 }
                 self.report_events(state);
                 // It is a system call even if nobody waits.
@@ -200,11 +203,15 @@ impl Shared {
         }
     }
 
-    /// A log without syncs has no end that a power cut would keep.
     pub(crate) fn report_end(&self, state: &DiskState) {
-        if let Some(end) = state.durable_end().filter(|_| self.options.durable) {
+        if let Some(end) = self.durable_end(state) {
             self.options.changes.report_end(end);
         }
+    }
+
+    /// A log without syncs has no end that a power cut would keep.
+    fn durable_end(&self, state: &DiskState) -> Option<DurableEnd> {
+        state.durable_end().filter(|_| self.options.durable)
     }
 
     /// Reports the first failure, and stops all threads.

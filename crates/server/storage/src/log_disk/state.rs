@@ -39,7 +39,7 @@ pub(crate) struct DiskState {
     pub(super) is_opening_segment: bool,
     /// The size of each segment file when it got its name.
     pub(crate) segments: BTreeMap<SegmentId, u64>,
-    /// Where the last write that was reported as durable begins.
+    /// The `place` of the last write that was reported as durable.
     pub(super) durable: Option<Place>,
     /// Bytes appended since the start.
     pub(crate) appended_bytes: u64,
@@ -64,7 +64,9 @@ pub(crate) struct DiskState {
 /// A write that was appended and not yet reported.
 pub(super) struct UnreportedWrite {
     pub(super) number: u64,
+    /// Its end if it needs a witness. Otherwise its beginning, because its loss does no harm.
     place: Place,
+    needs_witness: bool,
     /// `None` until the write is durable.
     pub(super) times: Option<BatchTimes>,
 }
@@ -115,15 +117,17 @@ impl DiskState {
     }
 
     /// Adds a write to the queue.
-    pub(super) fn enqueue(&mut self, write: LogWrite) {
+    pub(super) fn enqueue(&mut self, write: LogWrite, needs_witness: bool) {
         let number = write.number;
         if let Some(last) = self.unreported.back() {
             assert!(last.number + 1 == number, "log write {number} follows {}", last.number);
         }
-        let place = Place { segment: write.segment, offset: write.offset };
-        self.unreported.push_back(UnreportedWrite { number, place, times: None });
+        let end = write.offset.saturating_add(write.bytes.len() as u64);
+        let offset = if needs_witness { end } else { write.offset };
+        let place = Place { segment: write.segment, offset };
+        self.unreported.push_back(UnreportedWrite { number, place, needs_witness, times: None });
         self.appended_bytes += write.bytes.len() as u64;
-        self.segment_used_bytes = write.offset.saturating_add(write.bytes.len() as u64);
+        self.segment_used_bytes = end;
         self.queued.push_back(write);
     }
 
@@ -152,8 +156,9 @@ impl DiskState {
     }
 
     /// Records that a batch is durable, and adds the events that may follow from it: a write is
-    /// reported after all writes before it, and no write is reported after a failure.
-    pub(super) fn finish_batch(&mut self, batch: &[LogWrite], times: BatchTimes) {
+    /// reported after all writes before it, and no write is reported after a failure. Returns
+    /// whether a reported write needs a witness.
+    pub(super) fn finish_batch(&mut self, batch: &[LogWrite], times: BatchTimes) -> bool {
         self.was_slow = times.write + times.sync > SLOW_SYNC;
         for write in batch {
             let unreported = self
@@ -165,16 +170,20 @@ impl DiskState {
             unreported.times = Some(times);
         }
         if self.has_failed {
-            return;
+            return false;
         }
-        while let Some(&UnreportedWrite { number, place, times: Some(times) }) =
+
+        let mut any_needs_witness = false;
+        while let Some(&UnreportedWrite { number, place, needs_witness, times: Some(times) }) =
             self.unreported.front()
         {
             let BatchTimes { write: write_time, sync: sync_time } = times;
             self.events.push_back(LogEvent::Persisted { number, sync_time, write_time });
             self.unreported.pop_front();
             self.durable = Some(place);
+            any_needs_witness |= needs_witness;
         }
+        any_needs_witness
     }
 
     pub(super) fn durable_end(&self) -> Option<DurableEnd> {

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A damaged record at the end of the log looks like one that was never written, unless a later record says
-//! that it was synced: then the member starts with a prefix. All other damage must be refused, and the error
-//! names the file and the offset.
+//! that it was synced or the log was at rest: then the member starts with a prefix. All other
+//! damage must be refused, and the error names the file and the offset.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use replication::wal::record::{self, Frame};
 use replication::wal::segment::{HEADER_BYTES, Segment};
-use testkit::files::{LOG, MANIFEST, SNAPSHOTS};
+use testkit::files::{HOME, LOG, MANIFEST, SNAPSHOTS};
 use testkit::{ServeError, block_on};
 
 use crate::crash::encryption::ENCRYPTED;
@@ -60,7 +60,7 @@ pub(crate) struct Original {
 pub(crate) enum Stop {
     /// The last record says that all others were synced.
     Terminate,
-    /// No record says so of the last ones.
+    /// No record says so of the last ones, and the end of the log is recorded nowhere else.
     Kill,
 }
 
@@ -97,7 +97,11 @@ impl Original {
         member.process().wait_for_lines("saved snapshot", snapshots);
         match stop {
             Stop::Terminate => member.stop(),
-            Stop::Kill => member.kill(),
+            Stop::Kill => {
+                member.kill();
+                // On a slow machine the log may have come to rest, and this file has its end then.
+                let _ = fs::remove_file(folder.path().join("data").join(HOME).join("DIRECTORY"));
+            }
         }
         Original { folder, flags, oracle, last }
     }
@@ -214,7 +218,7 @@ fn refuse_all_damage(flags: &'static [&'static str]) {
     assert_eq!(copy.start(), Outcome::Complete);
 }
 
-/// After a kill the member cannot detect this loss, but the oracle must.
+/// Right after a kill the member cannot detect this loss, but the oracle must.
 #[test]
 fn the_oracle_finds_the_loss_of_the_last_acknowledged_write() {
     let original = Original::new(&SMALL, small(20), 0, &Stop::Kill);

@@ -109,6 +109,25 @@ fn a_repeated_copy_has_the_newest_data_and_an_incomplete_one_is_rejected() {
     assert!(error.log.contains("copied into the data of a member"), "{error}");
 }
 
+/// `cp` may read the log first, and `DIRECTORY` after the member has recorded a later end there.
+#[test]
+fn a_copy_whose_log_is_older_than_its_recorded_end_is_restored_with_a_warning() {
+    let mut member = member(&[]);
+    member.serve();
+    exchange(&member, "copied");
+    member.stop();
+    shell(member.folder(), "cp -a data/member/snap/db backup.db");
+    member.serve();
+    exchange(&member, "later");
+    member.stop();
+    shell(member.folder(), "cp data/member/snap/db/DIRECTORY backup.db");
+
+    let output = restore(&member, "backup.db");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(text.contains("later changes are left out"), "{text}");
+    assert_eq!(restored_value(&member, "backup.db"), "copied");
+}
+
 #[test]
 fn a_mirror_that_deletes_nothing_starts_with_the_newest_data() {
     for flags in [&[][..], &[OTHER_ENGINE, KEY, "--wal-dir=data/wal"]] {

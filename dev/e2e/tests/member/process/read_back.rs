@@ -63,7 +63,9 @@ async fn wait_for_bytes_read(member: &Member, bytes: u64) {
 #[tokio::test]
 async fn a_single_member_writes_its_damaged_files_again() {
     for engine in ENGINES {
-        let mut member = Member::start(&[&FLAGS[..], &[engine, ENCRYPTION]].concat());
+        // With syncs, the end of the log could replace the damaged `DIRECTORY` before it is found.
+        let flags = [engine, ENCRYPTION, "--unsafe-no-fsync"];
+        let mut member = Member::start(&[&FLAGS[..], &flags].concat());
         member.kv().await.put(put("key", "value")).await.expect("it is written");
         let newest = |folder, extension| files(&member, folder, extension).pop();
         let mut replaced = 0;

@@ -95,3 +95,38 @@ fn a_missing_segment_is_an_error_that_names_it() {
     let name = folder.path().join("0000000000000009.wal");
     assert_eq!(error.to_string(), format!("read {}", name.display()));
 }
+
+#[test]
+fn only_a_write_that_needs_a_witness_moves_the_end_of_a_log_at_rest() {
+    use replication::wal::writer::Origin;
+    use replication::wal::{HardState, LogRecord, SnapshotMark, Writer};
+
+    let origin = Origin {
+        cluster: ::state::ClusterId(1),
+        member: ::state::MemberId(1),
+        salt: 0,
+        segment: SegmentId(1),
+        number: 1,
+        older: Vec::new(),
+    };
+    let mut writer = Writer::new(origin, HardState::default(), SEGMENT_BYTES);
+    let folder = tempfile::tempdir().expect("temporary folder");
+    let options = options();
+    let changes = std::sync::Arc::clone(&options.changes);
+    let (mut disk, events) = start(folder.path(), options);
+
+    let mut expected = 0;
+    for needs_witness in [false, false, true, false, false, true] {
+        let snapshot = needs_witness.then(SnapshotMark::default);
+        let write = writer.append(LogRecord { snapshot, ..LogRecord::default() }, 0);
+        if needs_witness {
+            expected = write.offset + write.bytes.len() as u64;
+        }
+
+        disk.append(write).expect("append");
+        events.recv_timeout(TIMEOUT).expect("it is durable");
+
+        let at_rest = changes.end(std::time::Instant::now() + TIMEOUT);
+        assert_eq!(at_rest.map(|end| end.offset), Some(expected));
+    }
+}
