@@ -92,6 +92,10 @@ impl Takeover {
         let etcd = EtcdDir(startup::location(config));
         etcd.finish()?;
         if !etcd.has_database() {
+            if config.encryption_key.is_some() && etcd.original().exists() {
+                let original = etcd.original().display().to_string();
+                tracing::warn!(original, "etcd's files are not encrypted: remove this directory");
+            }
             return Ok(None);
         }
         let lock = etcd.lock()?;

@@ -34,6 +34,10 @@ const STANDSTILL_TIME: Duration = Duration::from_secs(10);
 const REPLACE: &str =
     "remove it from etcd's cluster, and add it again with an empty data directory";
 
+/// etcd's files are the way back, so they stay, and etcd could not read encrypted ones.
+const PLAIN_COPY: &str = "this member has an encryption key, and a swap would keep etcd's files in plain text in its data directory: \
+    swap without the key and then replace the members with encrypted ones, or copy the data with `metastore import` and the key";
+
 /// What the files of one member show.
 #[derive(Debug)]
 pub(crate) struct Checked {
@@ -45,7 +49,8 @@ pub(crate) struct Checked {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Checks who manages the directory, memory, disk, alarms and the keys of API v2, without a pass over the data.
+/// Checks who manages the directory, encryption, memory, disk, alarms and the keys of API v2,
+/// without a pass over the data.
 pub(crate) fn local(
     config: &Config,
     etcd: EtcdDir<'_>,
@@ -56,7 +61,8 @@ pub(crate) fn local(
     let key_bytes = opened.backup.etcd.as_ref().map_or(0, |database| database.key_bytes());
     let memory = MemoryNeed::of(config, DataSize::of(&*view), key_bytes);
     let (mut objections, mut warnings) = (Vec::new(), Vec::new());
-    if let Some(line) = distribution::objection(&config.data_dir) {
+    let plain_copy = config.encryption_key.is_some().then(|| PLAIN_COPY.to_owned());
+    for line in distribution::objection(&config.data_dir).into_iter().chain(plain_copy) {
         // A member that has fenced etcd cannot go back, so it must complete its takeover.
         match etcd.stage()? {
             Stage::Waiting => objections.push(line),

@@ -97,6 +97,28 @@ fn etcd_with_its_log_elsewhere_is_taken_over_only_with_that_flag() {
 }
 
 #[test]
+fn a_member_with_an_encryption_key_imports_the_data_instead_of_taking_it_over() {
+    const KEY: &str = "--encryption-key-file=key";
+
+    with_etcd(&[], |tools, member| {
+        ctl(tools, member, "put card plain-secret");
+        shell(tools.folder, &format!("umask 077; echo {} > key", "5a".repeat(32)));
+        member.setup.flags.push(KEY.into());
+        let error = failure(member, &tools.binaries.subject);
+        assert!(error.contains("would keep etcd's files in plain text"), "{error}");
+
+        shell(tools.folder, "mv data of-etcd");
+        let output =
+            tools.metastore(&format!("import --from-data-dir of-etcd --data-dir data {KEY}"));
+        assert!(!output.starts_with("failed"), "{output}");
+        member.serve();
+        assert_eq!(ctl(tools, member, "get card"), "card\nplain-secret\n");
+        member.stop();
+        shell(tools.folder, "! grep -rq plain-secret data");
+    });
+}
+
+#[test]
 fn a_restore_by_etcdutl_replaces_our_data_or_is_an_error() {
     with_etcd(&[], |tools, member| {
         ctl(tools, member, "snapshot save saved.db");
