@@ -170,6 +170,13 @@ pub enum DataDirError {
         wanted.display()
     )]
     OtherLogFolder { found: PathBuf, wanted: PathBuf },
+    #[error(
+        "this member has two logs, and has last written to the first: {0} and {1}. Move the second away. To give up --wal-dir, then \
+         move the .wal files of the first to {1}",
+        linked.display(),
+        default.display()
+    )]
+    TwoLogs { linked: PathBuf, default: PathBuf },
     #[error("data directory {} is not empty, it contains {entry:?}", path.display())]
     NotEmpty { path: PathBuf, entry: String },
     #[error(
@@ -258,6 +265,7 @@ pub struct DataDir {
     log_changes: Arc<LogChanges>,
     _lock: DirectoryLock,
     _log_lock: Option<DirectoryLock>,
+    _cleaner_locks: Vec<DirectoryLock>,
 }
 
 #[derive(Debug)]
@@ -355,6 +363,8 @@ impl DataDir {
             log_changes: Arc::default(),
             _lock: lock,
             _log_lock: log_lock,
+            // After the lock of the log, which may be on one of these directories.
+            _cleaner_locks: lock_against_cleaners(location),
         })
     }
 
@@ -502,6 +512,15 @@ pub(crate) fn lock(location: Location<'_>, home: &Path) -> Result<DirectoryLock,
         Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: location.path.into() }),
         Err(TryLockError::Error(error)) => Err(FileError::new("lock", &name)(error).into()),
     }
+}
+
+/// `systemd-tmpfiles` deletes old files below `/tmp` and `/var/tmp`, except in locked directories.
+/// It ignores the lock of a directory that its rule names, so `member/` has one too.
+fn lock_against_cleaners(location: Location<'_>) -> Vec<DirectoryLock> {
+    // A failure means that somebody else has the lock, or that the file system has no such locks.
+    let lock = |path: &Path| File::open(path).ok().filter(|it| it.try_lock_shared().is_ok());
+
+    [location.path, &location.member()].into_iter().filter_map(lock).map(DirectoryLock).collect()
 }
 
 fn create(

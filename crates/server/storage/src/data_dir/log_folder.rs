@@ -38,14 +38,33 @@ pub(super) fn place_log(
 /// The operator has moved the log to its default place, and dropped the flag.
 fn drop_stale_link(location: Location<'_>, home: &Path) -> Result<(), DataDirError> {
     let link = home.join(LOG);
-    if home != location.path
-        && link.is_symlink()
-        && first_segment(&link)?.is_none()
-        && first_segment(&location.default_log())?.is_some()
-    {
+    if has_left_link(location, home)? {
         fs::remove_file(&link).map_err(FileError::new("remove", &link))?;
     }
     Ok(())
+}
+
+/// Whether the home has a link, but the log is in its default place.
+///
+/// # Errors
+/// Both places have a log. The operator may believe that the member has given up the linked one,
+/// and remove that disk with all later writes.
+pub(super) fn has_left_link(location: Location<'_>, home: &Path) -> Result<bool, DataDirError> {
+    let link = home.join(LOG);
+    let default = location.default_log();
+    if home == location.path
+        || !link.is_symlink()
+        || first_segment(&default)?.is_none()
+        || is_same_file(&link, &default)
+    {
+        return Ok(false);
+    }
+
+    if first_segment(&link)?.is_some() {
+        let linked = fs::read_link(&link).map_err(FileError::new("read", &link))?;
+        return Err(DataDirError::TwoLogs { linked, default });
+    }
+    Ok(true)
 }
 
 pub(super) fn owner_of(home: &Path) -> Option<PathBuf> {

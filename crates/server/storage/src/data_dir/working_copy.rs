@@ -20,7 +20,7 @@ use replication::wal::{Segment, record};
 
 use super::layout::{header_of, names_if_any, segments_in};
 use super::log_copy::LOG_COPY;
-use super::log_folder::{is_same_file, lock_linked, owner_of};
+use super::log_folder::{has_left_link, is_same_file, lock_linked, owner_of};
 use super::manifest::MANIFEST;
 use super::no_room::GIVEN_UP;
 use super::peers::PEERS;
@@ -144,6 +144,11 @@ impl WorkingCopy {
         if let Err(error) = DataDir::reject_shared_log(location) {
             // A salvage has `log-copy/` instead.
             return if self.purpose == CopyPurpose::Check { Err(error) } else { Ok(()) };
+        }
+
+        if self.purpose == CopyPurpose::Check {
+            // A startup would reject two logs.
+            has_left_link(location, &self.home)?;
         }
 
         let log = self.files_of_home()?.remove(LOG).unwrap_or_else(|| location.log_of(&self.home));

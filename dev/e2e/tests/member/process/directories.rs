@@ -92,6 +92,38 @@ fn the_log_can_move_back_into_the_data_directory() {
 }
 
 #[test]
+fn a_log_in_both_places_is_an_error_until_one_is_moved_away() {
+    let mut member = member(&["--wal-dir=outside"]);
+    exchange(&mut member, "1");
+    shell(member.folder(), "cp -a outside data/member/wal");
+    assert_eq!(exchange(&mut member, "2").as_deref(), Some("1"), "the flag decides");
+
+    member.setup.flags.pop();
+    let error = member.try_serve().expect_err("it would write to the disk that is given up");
+    assert!(error.log.contains("has two logs"), "{error}");
+
+    shell(member.folder(), "mv data/member/wal old; mkdir data/member/wal");
+    shell(member.folder(), "mv outside/*.wal data/member/wal");
+    assert_eq!(exchange(&mut member, "3").as_deref(), Some("2"));
+    shell(member.folder(), "rm -r outside");
+    assert_eq!(exchange(&mut member, "4").as_deref(), Some("3"));
+}
+
+/// `systemd-tmpfiles` skips a directory that it cannot lock.
+#[test]
+fn the_directories_of_a_running_member_are_locked() {
+    for wal_dir in ["outside", "data"] {
+        let mut member = member(&[&format!("--wal-dir={wal_dir}")]);
+        let folders = ["data", "data/member", wal_dir].map(|name| member.folder().join(name));
+        let is_locked = |path| fs::File::open(path).expect("a directory").try_lock().is_err();
+
+        member.serve();
+        assert_eq!(folders.each_ref().map(is_locked), [true; 3], "{wal_dir}");
+        member.stop();
+    }
+}
+
+#[test]
 fn a_backup_that_is_unpacked_over_newer_files_is_an_error() {
     let mut member = member(&[]);
     exchange(&mut member, "saved");
