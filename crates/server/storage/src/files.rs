@@ -12,8 +12,9 @@
 //! Nothing is retried. Linux may drop the dirty pages after a failed sync, and then the next sync
 //! succeeds although the data is lost.
 
+use std::error::Error;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -48,6 +49,21 @@ impl FileError {
 /// Whether the disk is full, or the quota of this user is used up.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether a read has failed with `EIO`, which is damage: a bad sector fails like that, and so does
+/// a wrong checksum on btrfs and ZFS.
+pub fn is_unreadable(error: &(dyn Error + 'static)) -> bool {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    let mut errors = chain.filter_map(|error| error.downcast_ref::<io::Error>());
+    errors.any(|error| Errno::from_io_error(error) == Some(Errno::IO))
+}
+
+/// The bytes of a file before the first that cannot be read.
+pub(crate) fn read_until_error(path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let _ = File::open(path).and_then(|mut file| file.read_to_end(&mut bytes));
+    bytes
 }
 
 /// Replaces a file. A crash leaves the old contents or the new ones, never a mixture.

@@ -59,10 +59,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use replication::messages::{LogWrite, SegmentId};
-use replication::wal::SegmentPart;
+use replication::wal::{SegmentPart, needs_witness};
 
 use crate::encryption::DataKeys;
-use crate::files::FileError;
+use crate::files::{FileError, read_until_error};
 use crate::folder::Folder;
 use crate::limits::{LOG_FILL_INTERVAL, LOG_FILL_STEP_BYTES};
 use crate::pinned::PinnedDir;
@@ -224,6 +224,11 @@ impl LogDir {
     /// The segment cannot be read.
     pub fn read_part(&self, part: SegmentPart) -> Result<Vec<u8>, LogError> {
         self.open(part.segment, |name| self.files.read_part(name, part))
+    }
+
+    /// How much of a segment can be read before the first error.
+    pub(crate) fn readable_bytes(&self, segment: SegmentId) -> u64 {
+        read_until_error(&segment_path(&self.path, segment)).len() as u64
     }
 
     /// Reads a segment and decrypts it.

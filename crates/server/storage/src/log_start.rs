@@ -25,7 +25,7 @@ use replication::wal::replay::Place;
 use replication::wal::{CheckedLog, ReplayError, SegmentPart, SegmentSource};
 use state::{ClusterId, LogIndex, MemberId};
 
-use crate::files::FileError;
+use crate::files::{FileError, is_unreadable};
 use crate::log_disk::{LogDir, LogError, LogEvent};
 
 /// Where the log of a new cluster begins.
@@ -57,6 +57,9 @@ pub enum LogStartError {
     /// The data directory has recorded a later end.
     #[error("the log is cut off at {0}: what stood there may have been acknowledged")]
     Short(Place),
+    /// The disk fails to read the log from this place on.
+    #[error("{place} is damaged")]
+    Unreadable { place: Place, source: std::io::Error },
     #[error("the data directory was last used with another log")]
     Other,
     #[error("create the log")]
@@ -83,10 +86,15 @@ impl LogStart<'_> {
     /// # Errors
     /// The log is damaged or cannot be read.
     pub fn check(&self) -> Result<Option<CheckedLog<Segments>>, LogStartError> {
-        let segments = Segments { folder: (self.log)(), seen: RefCell::default() };
+        let segments =
+            Segments { folder: (self.log)(), floor: self.floor, seen: RefCell::default() };
         match CheckedLog::open_from(segments, self.cluster, self.member, self.floor) {
             // A power cut has torn the very first write. Nothing was acknowledged before it.
             Err(ReplayError::Rot(FIRST_WRITE)) if !self.marker.was_log_created()? => Ok(None),
+            Err(ReplayError::Read { segment, source }) if is_unreadable(&source) => {
+                let place = Place { segment, offset: (self.log)().readable_bytes(segment) };
+                Err(LogStartError::Unreadable { place, source })
+            }
             checked => Ok(checked?),
         }
     }
@@ -139,6 +147,8 @@ fn create(log: LogDir, first: LogWrite) -> Result<(), LogError> {
 /// memory would cost more.
 pub struct Segments {
     folder: LogDir,
+    /// The segments before this one are not needed, and may be unreadable.
+    floor: SegmentId,
     /// Segments that have been read from the disk itself, so that the page cache has them.
     seen: RefCell<BTreeSet<SegmentId>>,
 }
@@ -151,7 +161,10 @@ impl SegmentSource for Segments {
     fn read(&self, segment: SegmentId) -> Result<Bytes, std::io::Error> {
         let is_first = self.seen.borrow_mut().insert(segment);
         let read = if is_first { LogDir::read } else { LogDir::read_again };
-        read(&self.folder, segment).map(Bytes::from).map_err(std::io::Error::other)
+        match read(&self.folder, segment) {
+            Err(error) if segment < self.floor && is_unreadable(&error) => Ok(Bytes::new()),
+            read => read.map(Bytes::from).map_err(std::io::Error::other),
+        }
     }
 
     fn read_part(&self, part: SegmentPart) -> Result<Bytes, std::io::Error> {

@@ -57,6 +57,7 @@ mod block_cache;
 mod cleaning;
 mod compaction_damage;
 mod contents;
+mod damage;
 mod deletion_pace;
 mod flusher;
 mod folder;
@@ -89,6 +90,7 @@ use block_cache::BlockCache;
 use cleaning::Cleaning;
 use compaction_damage::CompactionDamage;
 use contents::{Content, Contents};
+use damage::is_damage;
 use folder::EngineFolder;
 use layout::{CHANGES, COUNTS, FORMAT, HISTORY, STEPS, Scope, TABLES};
 use open::RowSizes;
@@ -493,7 +495,7 @@ impl Shared {
 
     /// Converts the error of a read, and remembers damage: the reader only passes it on to its client.
     fn read_error(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
-        if error.kind() == rocksdb::ErrorKind::Corruption {
+        if is_damage(error.as_ref()) {
             self.damage.get_or_init(|| Damage {
                 path: self.folder.path().into(),
                 finding: error.to_string(),
@@ -539,12 +541,12 @@ fn batch_bytes(writes: &[Write]) -> usize {
 
 /// Converts an error of RocksDB, whose message names the file.
 fn engine_error(operation: &'static str, error: rocksdb::Error) -> EngineError {
-    let kind = match error.kind() {
-        rocksdb::ErrorKind::Corruption => std::io::ErrorKind::InvalidData,
-        _ if full_disk::is_full(&error) || full_disk::is_over_quota(&error) => {
-            std::io::ErrorKind::StorageFull
-        }
-        _ => std::io::ErrorKind::Other,
+    let kind = if is_damage(error.as_ref()) {
+        std::io::ErrorKind::InvalidData
+    } else if full_disk::is_full(&error) || full_disk::is_over_quota(&error) {
+        std::io::ErrorKind::StorageFull
+    } else {
+        std::io::ErrorKind::Other
     };
     EngineError::Storage { operation, source: std::io::Error::new(kind, error) }
 }

@@ -17,6 +17,7 @@ use state::repair::DirectoryId;
 use state::{FormatLevel, LogIndex};
 use storage::data_dir::{DataDir, DataDirError, Layout};
 use storage::encryption::MasterKeys;
+use storage::files::is_unreadable;
 use storage::log_start::{LogMarker as _, LogStartError, Segments};
 
 use super::log::{self, log_error, with_log};
@@ -227,7 +228,9 @@ pub fn read_log(
 
 fn damaged_place(error: &LogStartError) -> Option<Place> {
     match *error {
-        LogStartError::Read(ReplayError::Rot(place)) | LogStartError::Short(place) => Some(place),
+        LogStartError::Read(ReplayError::Rot(place))
+        | LogStartError::Short(place)
+        | LogStartError::Unreadable { place, .. } => Some(place),
         LogStartError::Read(ReplayError::Missing(segment)) => Some(Place { segment, offset: 0 }),
         _ => None,
     }
@@ -260,10 +263,20 @@ fn damage_of(error: &(dyn Error + 'static)) -> Option<Fault> {
     if error.downcast_ref().is_some_and(is_damage_of_engine) {
         return Some(Fault::StateDamaged);
     }
-    if matches!(error.downcast_ref(), Some(ReplayError::Rot(_) | ReplayError::Missing(_))) {
+    if error.downcast_ref().is_some_and(is_damage_of_log)
+        || error.downcast_ref().and_then(damaged_place).is_some()
+    {
         return Some(Fault::LogDamaged);
     }
     error.downcast_ref().and_then(Fault::of)
+}
+
+fn is_damage_of_log(error: &ReplayError) -> bool {
+    match error {
+        ReplayError::Rot(_) | ReplayError::Missing(_) => true,
+        ReplayError::Read { source, .. } => is_unreadable(source),
+        _ => false,
+    }
 }
 
 /// Whether the engine has read other bytes than it had written.

@@ -93,7 +93,9 @@ pub(super) fn confirm_large_tail(
 pub(super) fn log_error(error: LogStartError, data_dir: &DataDir) -> anyhow::Error {
     let (segment, cause) = match error {
         LogStartError::Read(error) => (segment_of(&error), error.into()),
-        LogStartError::Short(place) => (Some(place.segment), error.into()),
+        LogStartError::Short(place) | LogStartError::Unreadable { place, .. } => {
+            (Some(place.segment), error.into())
+        }
         LogStartError::Lost => return LostLog(data_dir.path().to_owned()).into(),
         error => return error.into(),
     };

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use prost::Message;
 
-use crate::files::{FileError, write_atomically};
+use crate::files::{FileError, is_unreadable, write_atomically};
 
 const VERSION: u8 = 1;
 
@@ -23,6 +23,7 @@ pub(super) fn read<M: Message + Default>(path: &Path) -> Result<Record<M>, FileE
     match fs::read(path) {
         Ok(bytes) => Ok(decode(&bytes).map_or(Record::Damaged, Record::Sound)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::Missing),
+        Err(error) if is_unreadable(&error) => Ok(Record::Damaged),
         Err(error) => Err(FileError::new("read", path)(error)),
     }
 }

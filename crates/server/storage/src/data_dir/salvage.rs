@@ -1,6 +1,7 @@
 //! Changes a [`WorkingCopy`] so that a startup could read it. The original is never written.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read as _;
 
 use replication::wal::replay::Place;
 
@@ -57,8 +58,10 @@ impl WorkingCopy {
                 continue;
             }
             // The new file takes the place of a link.
-            let mut bytes = fs::read(&file).map_err(FileError::new("read", &file))?;
-            bytes.truncate(usize::try_from(end.offset).unwrap_or(usize::MAX));
+            let mut bytes = Vec::new();
+            // What follows may be unreadable.
+            let read = File::open(&file).and_then(|it| it.take(end.offset).read_to_end(&mut bytes));
+            read.map_err(FileError::new("read", &file))?;
             write_atomically(&file, &bytes)?;
         }
 

@@ -9,7 +9,7 @@
 //! may be read-only. Files that nobody changes are linked.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,9 @@ use super::{
     DataDir, DataDirError, DirectoryLock, LOCK, LOG, LOG_CREATED, Location, SNAP, is_engine_folder,
     marks, runs,
 };
-use crate::files::{FileError, create_dir, create_truncated, names_in};
+use crate::files::{
+    FileError, create_dir, create_truncated, is_unreadable, names_in, read_until_error,
+};
 use crate::log_disk::segment_path;
 use crate::volume::STARTUP_SPACE;
 
@@ -276,8 +278,14 @@ impl WorkingCopy {
             return Ok(());
         }
         // Unlike `fs::copy`, this makes a writable file of a read-only one.
-        let copied = io::copy(&mut file, &mut create_truncated(to)?);
-        copied.map(drop).map_err(FileError::new("copy to", to))
+        match io::copy(&mut file, &mut create_truncated(to)?) {
+            // The copy ends early, so it is damaged like the original.
+            Err(error) if is_unreadable(&error) => {
+                self.unreadable.push(FileError::new("copy", from)(error));
+                Ok(())
+            }
+            copied => copied.map(drop).map_err(FileError::new("copy to", to)),
+        }
     }
 
     /// The reader finds out by itself whether it needs a file that does not exist.
@@ -300,7 +308,7 @@ impl WorkingCopy {
 
 /// The size of the header and the whole records that follow it.
 fn sound_bytes(segment: &Path) -> usize {
-    let bytes = fs::read(segment).unwrap_or_default();
+    let bytes = read_until_error(segment);
     let Ok(header) = Segment::decode(&bytes) else { return 0 };
 
     let mut end = HEADER_BYTES;

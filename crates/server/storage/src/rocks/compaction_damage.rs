@@ -12,6 +12,7 @@ use librocksdb_sys as ffi;
 use parking_lot::Mutex;
 use rocksdb::{AsRawPtr as _, DB, Options};
 
+use super::damage::is_damage;
 use super::layout::FAMILIES;
 use crate::read_back::Damage;
 
@@ -108,7 +109,7 @@ unsafe extern "C" fn on_background_error(
         let message = CStr::from_ptr(error).to_string_lossy().into_owned();
         ffi::rocksdb_free(error.cast());
 
-        if reason == REASON_COMPACTION && message.starts_with("Corruption") {
+        if reason == REASON_COMPACTION && is_damage(&message) {
             (*listener.cast::<Listener>()).end_compactions(message);
             ffi::rocksdb_reset_status(status);
         }

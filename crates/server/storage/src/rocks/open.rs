@@ -14,6 +14,7 @@ use state::{ClusterId, KeyspaceId, LogIndex, MemberId, Version};
 use super::block_cache::BlockCache;
 use super::compaction_damage::CompactionDamage;
 use super::contents::{Content, Contents};
+use super::damage::is_damage;
 use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, STEPS, Scope, TABLES, row_key};
 use super::options::RocksOptions;
 use super::rows::{Rows, TableRow};
@@ -71,13 +72,13 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the files fail a checksum, or some of them are lost. The source of [`OpenError::Row`] says so itself.
+    /// Whether the files fail a checksum or a read, or some of them are lost. The source of [`OpenError::Row`] says so itself.
     pub fn is_damage(&self) -> bool {
         match self {
             // RocksDB has no kinds for a lost file, or for a manifest that ends early.
             OpenError::Rocks { source, .. } => {
                 let losses = ["No such file or directory", "Column family not found"];
-                source.kind() == ErrorKind::Corruption
+                is_damage(source.as_ref())
                     || losses.iter().any(|text| source.as_ref().contains(text))
             }
             error => matches!(error, OpenError::Incomplete { .. } | OpenError::Damaged { .. }),

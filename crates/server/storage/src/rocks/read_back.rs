@@ -5,10 +5,11 @@
 
 use std::ops::ControlFlow;
 
-use rocksdb::{DB, ErrorKind, ReadOptions};
+use rocksdb::{DB, ReadOptions};
 use state::engine::EngineError;
 
 use super::block_cache::BlockCache;
+use super::damage::is_damage;
 use super::layout::FAMILIES;
 use super::{RocksOptions, Shared};
 use crate::read_back::{Pace, READ_BYTES, UncachedFile};
@@ -39,7 +40,7 @@ pub(super) fn check(shared: &Shared, pace: Pace<'_>) -> Result<(), EngineError> 
             Err(error) => {
                 failures = if position == before { failures + 1 } else { 1 };
                 if failures == ATTEMPTS {
-                    let is_damage = error.kind() == ErrorKind::Corruption;
+                    let is_damage = is_damage(error.as_ref());
                     let error = shared.read_error("read back the files", error);
                     return if is_damage { Ok(()) } else { Err(error) };
                 }
