@@ -4,8 +4,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use crate::image::{Content, Image};
-use crate::paths::{LOG, WAL_DIR};
+use crate::paths::{LOG, WAL_DIR, is_segment};
 use crate::segment::written_bytes;
+
+const BLOCK_BYTES: usize = 4096;
+/// `bad_blocks.c` fails each read that reaches these bytes.
+pub(crate) const BAD_BLOCK: &[u8] = b"<BAD BLOCK>";
 
 /// The files of a member at three times.
 #[derive(Debug, Default)]
@@ -34,6 +38,10 @@ pub(crate) enum Kind {
     Start,
     Middle,
     End,
+    /// The last block that a log file has written reads as zeros.
+    LastBlock,
+    /// A read of the middle of a file fails with `EIO`.
+    BadBlock,
     /// It is replaced by its self in [`Versions::recent`].
     Recent,
     /// It is replaced by its self in [`Versions::old`].
@@ -42,13 +50,15 @@ pub(crate) enum Kind {
     Unwritable,
 }
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 12] = [
     Kind::Deleted,
     Kind::Emptied,
     Kind::Halved,
     Kind::Start,
     Kind::Middle,
     Kind::End,
+    Kind::LastBlock,
+    Kind::BadBlock,
     Kind::Recent,
     Kind::Old,
     Kind::Unreadable,
@@ -122,6 +132,8 @@ impl Fault {
             (Kind::Recent, _) => self.replace(current, &versions.recent),
             (Kind::Old, _) => self.replace(current, &versions.old),
             (_, Content::Symlink(_)) => current.clone(),
+            (Kind::LastBlock, _) if !is_segment(&self.path) => current.clone(),
+            (Kind::BadBlock, Content::Folder) => current.clone(),
             (Kind::Unreadable, _) => self.restrict(current, 0o200),
             (Kind::Unwritable, _) => self.restrict(current, 0o500),
             (Kind::Emptied | Kind::Halved, Content::Folder) => self.remove_entries(current),
@@ -171,6 +183,13 @@ impl Fault {
         let offset = match self.kind {
             Kind::Emptied => return Vec::new(),
             Kind::Halved => return bytes[..length / 2].to_vec(),
+            Kind::LastBlock => {
+                let zeros = &[0; BLOCK_BYTES][..length.min(BLOCK_BYTES)];
+                return overwrite(bytes, length - zeros.len(), zeros);
+            }
+            Kind::BadBlock => {
+                return overwrite(bytes, length.saturating_sub(BAD_BLOCK.len()) / 2, BAD_BLOCK);
+            }
             Kind::Middle => length / 2,
             Kind::End => length.saturating_sub(2),
             _ => 0,
@@ -202,6 +221,15 @@ impl Fault {
     }
 }
 
+/// A file that is too short stays as it is.
+fn overwrite(bytes: &[u8], offset: usize, new: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    if let Some(old) = bytes.get_mut(offset..offset + new.len()) {
+        old.copy_from_slice(new);
+    }
+    bytes
+}
+
 impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}:{}", self.label, format!("{:?}", self.kind).to_lowercase())
@@ -217,7 +245,7 @@ fn an_unknown_file_gets_every_fault_and_each_can_be_taken_back() {
     let faults = list(&versions);
 
     let count = |label| faults.iter().filter(|fault| fault.label == label).count();
-    assert_eq!(count("data/N.new~0"), KINDS.len());
+    assert_eq!(count("data/N.new~0"), KINDS.len() - 1, "only a log has a last block");
     assert_eq!(count("data/LOCK"), 3);
     for fault in faults {
         assert_eq!(fault.put_back(&versions, fault.apply(&versions)), versions.current, "{fault}");

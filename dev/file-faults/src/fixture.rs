@@ -16,9 +16,10 @@ use crate::history::EMPTY_REVISION;
 use crate::image::Image;
 use crate::machine::{Machine, Ports};
 use crate::offline;
-use crate::paths::{file_name, is_segment, is_snapshot};
+use crate::paths::{DIRECTORY, file_name, is_segment, is_snapshot};
 use crate::process::{Process, poll};
 use crate::rebuild::SavedState;
+use crate::segment;
 use crate::settings::{Past, Scenario, Settings};
 
 /// The index of the member whose files get the faults.
@@ -127,10 +128,22 @@ impl Fixture {
         }
         self.write(&members, 4, 0)?;
 
-        if self.settings.past == Past::Stopped {
-            ensure!(members[SUBJECT].stop()?.success(), "the stop has failed");
+        match self.settings.past {
+            Past::Stopped => ensure!(members[SUBJECT].stop()?.success(), "the stop has failed"),
+            Past::Rested => self.wait_for_rest(&members[SUBJECT])?,
+            Past::New | Past::Killed => {}
         }
         Ok(())
+    }
+
+    /// Waits until `DIRECTORY` names the end of the last write. If it never does, the runs fail.
+    fn wait_for_rest(&self, subject: &Process) -> Result<()> {
+        let is_named = |image: &Image| {
+            let log = image.bytes(image.paths().rfind(|path| is_segment(path))?)?;
+            segment::names_last_write(image.bytes(DIRECTORY)?, log).then_some(())
+        };
+
+        poll(|| Ok(is_named(&subject.while_paused(|| self.subject().image())?))).map(drop)
     }
 
     /// All fixtures are prepared at once, so the timeout is longer than in the runs.

@@ -3,8 +3,7 @@
 //! A life is a startup, writes, a snapshot, a compaction and a stop. Several threads use files, so
 //! a number does not always mean the same operation. The member's log names the one that failed.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::{fmt, fs};
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,12 +13,13 @@ use crate::client::PADDING_BYTES;
 use crate::fixture::Fixture;
 use crate::history::EMPTY_REVISION;
 use crate::image::Image;
+use crate::offline;
 use crate::paths::is_snapshot;
+use crate::preload::IO_ERRORS;
 use crate::process::{Process, State, poll};
 use crate::promises::{self, Expected};
 use crate::report::Report;
 use crate::settings::Past;
-use crate::{machine, offline};
 
 /// The beginning of the line that the library adds to the log.
 const INJECTED: &str = "injected EIO";
@@ -171,7 +171,7 @@ impl Failure {
         let last = if self.is_permanent { u64::MAX } else { self.number };
 
         Ok([
-            ("LD_PRELOAD", library()?.display().to_string()),
+            ("LD_PRELOAD", IO_ERRORS.path()?.display().to_string()),
             ("EIO_COUNTER", folder.join(COUNTER).display().to_string()),
             ("EIO_BELOW", format!("{}/", root.display())),
             ("EIO_FIRST", self.number.to_string()),
@@ -187,21 +187,6 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The library is beside the test program, because shared memory is often mounted with `noexec`.
-fn library() -> Result<PathBuf> {
-    Ok(std::env::current_exe()?.with_extension("io_errors.so"))
-}
-
-/// Replaces the library atomically, because other processes may be loading it.
-pub(crate) fn build_library() -> Result<()> {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/src/io_errors.c");
-    let library = library()?;
-    let built = tempfile::NamedTempFile::new_in(library.with_file_name(""))?.into_temp_path();
-
-    machine::run(Command::new("cc").args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(&built))?;
-    Ok(built.persist(library)?)
-}
-
 #[test]
 fn only_a_new_snapshot_may_replace_the_oldest() {
     let image = |names: &[&str]| names.iter().fold(Image::default(), |it, name| it.with(name, ""));
@@ -215,7 +200,7 @@ fn only_a_new_snapshot_may_replace_the_oldest() {
 
 #[test]
 fn the_library_fails_one_operation_or_all_later_ones() -> Result<()> {
-    build_library()?;
+    IO_ERRORS.build()?;
 
     for (is_permanent, expected) in [(false, [true, false, true]), (true, [true, false, false])] {
         let folder = tempfile::tempdir()?;
@@ -223,7 +208,7 @@ fn the_library_fails_one_operation_or_all_later_ones() -> Result<()> {
         let variables = Failure { number: 2, is_permanent }.arm(&root, &root)?;
         let paths = ["a", "b", "c"].map(|name| root.join(name));
 
-        Command::new("mkdir").args(&paths).envs(variables).output()?;
+        std::process::Command::new("mkdir").args(&paths).envs(variables).output()?;
         assert_eq!(paths.map(|path| path.exists()), expected);
     }
     Ok(())

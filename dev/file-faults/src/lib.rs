@@ -20,6 +20,7 @@ mod machine;
 mod offline;
 mod paths;
 mod plan;
+mod preload;
 mod process;
 mod promises;
 mod rebuild;
@@ -48,7 +49,8 @@ pub fn enumerate() -> Result<()> {
     }
 
     let selection = Selection::from_environment()?;
-    io_errors::build_library()?;
+    preload::IO_ERRORS.build()?;
+    preload::BAD_BLOCKS.build()?;
 
     let report = Report::new(&selection);
     let queues = Mutex::new(plan::prepare(&selection)?);

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard};
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
@@ -14,6 +15,7 @@ use testkit::programs::bare;
 use crate::client::{Client, url};
 use crate::image::Image;
 use crate::paths::{DATA, MEMBER, WAL_DIR};
+use crate::preload::BAD_BLOCKS;
 use crate::process::Process;
 use crate::settings::{Layout, Scenario, Settings};
 
@@ -34,6 +36,8 @@ pub(crate) struct Machine {
     layout: Layout,
     flags: Vec<String>,
     client: Client,
+    /// The library that its programs load.
+    preloaded: Mutex<Option<PathBuf>>,
     /// The working directory of the processes, with the key, the log and [`Machine::root`].
     pub(crate) folder: TempDir,
 }
@@ -75,7 +79,8 @@ impl Machine {
         flags.extend(layout.has_wal_dir.then(|| format!("--wal-dir={}", wal_dir.display())));
 
         let client = Client { port: client };
-        let machine = Machine { server: server.into(), layout, flags, client, folder };
+        let preloaded = Mutex::default();
+        let machine = Machine { server: server.into(), layout, flags, client, preloaded, folder };
         machine.set_mounted(layout.has_mount)?;
         Ok(machine)
     }
@@ -98,7 +103,18 @@ impl Machine {
         let mut command = bare(&self.server, self.folder.path());
         command.args(arguments);
         command.args(self.layout.is_encrypted.then_some("--encryption-key-file=key"));
+        command.envs(self.preloaded().iter().map(|library| ("LD_PRELOAD", library)));
         command
+    }
+
+    /// Says whether the programs that start from now on fail to read bad blocks.
+    pub(crate) fn set_bad_blocks(&self, has_bad_blocks: bool) -> Result<()> {
+        *self.preloaded() = has_bad_blocks.then(|| BAD_BLOCKS.path()).transpose()?;
+        Ok(())
+    }
+
+    fn preloaded(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.preloaded.lock().expect("nothing panics with the lock")
     }
 
     pub(crate) fn data_dir_flag(&self) -> String {

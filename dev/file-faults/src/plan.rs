@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use crate::fault::{self, Fault};
 use crate::fixture::Fixture;
 use crate::io_errors::{self, Failure};
+use crate::paths::is_segment;
 use crate::report::say;
 use crate::selection::Selection;
 use crate::settings::{ENGINES, LAYOUTS, Past, Scenario, Settings};
@@ -30,6 +31,10 @@ const GROUPS: [(Scenario, Past); 6] = [
     (Scenario::Eio, Past::Killed),
 ];
 
+/// Their runs concern only the log. For the other files, a rest changes nothing.
+const RESTED_GROUPS: [(Scenario, Past); 2] =
+    [(Scenario::Single, Past::Rested), (Scenario::Three, Past::Rested)];
+
 pub(crate) fn prepare(selection: &Selection) -> Result<Vec<Queue>> {
     std::thread::scope(|scope| {
         let spawn = |group: Vec<Settings>| scope.spawn(move || prepare_group(selection, &group));
@@ -47,8 +52,9 @@ pub(crate) fn prepare(selection: &Selection) -> Result<Vec<Queue>> {
 fn groups(selection: &Selection) -> Vec<Vec<Settings>> {
     let mut groups = Vec::new();
 
-    for engine in ENGINES {
-        for (scenario, past) in GROUPS {
+    let of_engines = |part| ENGINES.iter().map(move |engine| (engine, part));
+    for (engine, part) in [&GROUPS[..], &RESTED_GROUPS].into_iter().flat_map(of_engines) {
+        for &(scenario, past) in part {
             let mut group =
                 LAYOUTS.map(|layout| Settings { engine, scenario, past, layout }).to_vec();
             group.rotate_left(groups.len() % LAYOUTS.len());
@@ -97,7 +103,8 @@ fn prepare_group(selection: &Selection, group: &[Settings]) -> Result<Vec<Queue>
     for (name, mut choices) in candidates {
         let draw = crc32c::crc32c(format!("{group_name}:{name}").as_bytes()) as usize;
 
-        if draw.is_multiple_of(selection.stride(*scenario)) {
+        if draw.is_multiple_of(selection.stride(*scenario)) || selection.always_tries(first, &name)
+        {
             let (index, case) = choices.swap_remove((draw >> 16) % choices.len());
             queues[index].cases.push(case);
         }
@@ -110,6 +117,8 @@ fn cases(fixture: &Fixture) -> Result<Vec<Case>> {
     Ok(if fixture.settings.scenario == Scenario::Eio {
         io_errors::list(fixture)?.into_iter().map(Case::Operation).collect()
     } else {
-        fault::list(&fixture.versions).into_iter().map(Case::File).collect()
+        let is_relevant =
+            |fault: &Fault| fixture.settings.past != Past::Rested || is_segment(&fault.path);
+        fault::list(&fixture.versions).into_iter().filter(is_relevant).map(Case::File).collect()
     })
 }

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use crate::history::VALUE_BYTES;
+
 const MAGIC: &[u8] = b"MSlog";
 const HEADER_BYTES: usize = 64;
 const FIRST_NUMBER_OFFSET: usize = 40;
@@ -35,6 +37,29 @@ pub(crate) fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     }
 
     records
+}
+
+/// Whether `DIRECTORY` has the end of the last write in this log file, or of a later record.
+pub(crate) fn names_last_write(directory: &[u8], bytes: &[u8]) -> bool {
+    let records = records(bytes);
+    let last_write = records.iter().rposition(|record| record.len() > VALUE_BYTES).unwrap_or(0);
+
+    records[last_write..].iter().any(|record| {
+        let field = offset_field(record.end);
+        directory.windows(field.len()).any(|window| window == field)
+    })
+}
+
+/// An offset as field 2 of a protobuf message.
+fn offset_field(mut offset: usize) -> Vec<u8> {
+    let mut field = vec![2 << 3];
+    while offset >= 0x80 {
+        field.push(offset.to_le_bytes()[0] | 0x80);
+        offset >>= 7;
+    }
+
+    field.push(offset.to_le_bytes()[0]);
+    field
 }
 
 /// A preallocated log file with records of one size.

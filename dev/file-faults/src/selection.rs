@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 
-use crate::settings::Scenario;
+use crate::settings::{Past, Scenario, Settings};
 
 /// The sample of CI takes about a minute on two cores.
 const SAMPLE_STRIDE: usize = 37;
@@ -49,6 +49,19 @@ impl Selection {
     pub(crate) fn stride(&self, scenario: Scenario) -> usize {
         let of_sample = if scenario == Scenario::Eio { SAMPLE_STRIDE_EIO } else { SAMPLE_STRIDE };
         self.stride.unwrap_or(if self.is_sample() { of_sample } else { 1 })
+    }
+
+    /// Whether the sample has a fault whatever the draw, because no other test has it.
+    pub(crate) fn always_tries(&self, settings: &Settings, fault: &str) -> bool {
+        let is_wanted = match (settings.scenario, settings.past) {
+            (_, Past::Rested) => fault.ends_with(".wal~0:lastblock"),
+            (Scenario::Three, Past::Stopped) => {
+                fault.ends_with(":badblock") && (fault.contains(".wal~") || fault.contains(".sst~"))
+            }
+            _ => false,
+        };
+
+        self.is_sample() && is_wanted
     }
 
     /// Whether a run whose name begins with these fields can be selected.

@@ -26,6 +26,8 @@ pub(crate) enum Past {
     New,
     Stopped,
     Killed,
+    /// It was killed after its log had come to rest.
+    Rested,
 }
 
 #[derive(Clone, Copy, Debug)]

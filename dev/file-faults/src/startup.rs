@@ -48,6 +48,7 @@ pub(crate) fn run_all(fixture: &Fixture, fault: &Fault, report: &Report<'_>) {
 
     // The startups need the verdict of `check`, so this run is made whenever one of them is.
     report.run(fixture, &format!("{fault}:offline"), damaged, |findings| {
+        machine.set_bad_blocks(fault.kind == Kind::BadBlock)?;
         machine.install(damaged)?;
         check_passes = offline::check(machine)?;
 

@@ -7,15 +7,15 @@ use crate::image::Image;
 use crate::paths::{LOG_LINK, MANIFEST, WAL_DIR, is_segment};
 use crate::settings::Past;
 
-/// Whether the log differs only in the last records of its newest file, after a crash. They look
-/// like a write that was never finished.
+/// Whether the log differs only in the last records of its newest file, after a crash that has
+/// come before the log was at rest. They look like a write that was never finished.
 pub(crate) fn is_torn_end(past: Past, kind: Kind, sound: &Image, damaged: &Image) -> bool {
     let Some(newest) = sound.paths().rfind(|path| is_segment(path)) else { return false };
     let length = |image: &Image| image.bytes(newest).map(|bytes| bytes.len());
     let changed = sound.paths().filter(|it| is_segment(it) && sound.get(it) != damaged.get(it));
 
     past == Past::Killed
-        && matches!(kind, Kind::End | Kind::Recent | Kind::Old)
+        && matches!(kind, Kind::End | Kind::LastBlock | Kind::Recent | Kind::Old)
         && length(sound) == length(damaged)
         && changed.eq([newest])
 }

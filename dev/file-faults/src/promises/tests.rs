@@ -84,6 +84,7 @@ fn only_the_last_records_after_a_kill_are_a_torn_end() {
     assert!(is_torn(Past::Killed, "data/2.wal", Kind::End));
     assert!(is_torn(Past::Killed, "data/2.wal", Kind::Recent));
     assert!(!is_torn(Past::Stopped, "data/2.wal", Kind::End));
+    assert!(!is_torn(Past::Rested, "data/2.wal", Kind::LastBlock));
     assert!(!is_torn(Past::Killed, "data/1.wal", Kind::End));
     for kind in [Kind::Deleted, Kind::Emptied, Kind::Halved, Kind::Start, Kind::Middle] {
         assert!(!is_torn(Past::Killed, "data/2.wal", kind), "{kind:?}");
