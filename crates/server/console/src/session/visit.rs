@@ -134,6 +134,15 @@ impl Visit {
             self.session = Some(key);
             self.user = Some(user);
         }
+        // A closed tenant serves the roots of `default`, who log in and out there.
+        if self.api.is_closed() {
+            let mut caller = self.caller.clone();
+            if let Some(session) = self.resume_session(self.cluster.default_keyspace(), &mut caller)
+            {
+                self.caller = caller;
+                self.user = Some(session.user);
+            }
+        }
         self.bare_caller = Some(bare_caller);
         Ok(())
     }

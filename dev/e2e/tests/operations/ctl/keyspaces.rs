@@ -1,6 +1,7 @@
 //! `--keyspace`, the commands of `keyspace`, and migrations from and to keyspaces.
 
 mod clients;
+mod closed;
 mod hosts;
 mod limits;
 
@@ -365,7 +366,7 @@ fn a_running_etcd_moves_into_a_keyspace_and_back() {
     shop.fails("put early 1", "follows another one");
     etcd.prints(&dry_run, "would follow from revision 8");
     // A keyspace that follows needs no login to `default`.
-    etcd.cut_over(&shop, "--to-keyspace shop");
+    etcd.cut_over(&shop, "--to-keyspace shop --keep-leases=false");
 
     shop.ok("snapshot save back.db");
     let mut restore = bare(&program.with_file_name("etcdutl"), etcd.directory.path());

@@ -100,7 +100,7 @@ impl ClusterApi {
         let known_users = self.known_users().ok_or(RecoverError::UsersUnknown)?;
         let caller = keyspace.with_credentials(caller, credentials).await?;
         let connection = &caller.connection;
-        let is_trusted = keyspace.is_auth_enabled()
+        let is_trusted = keyspace.is_secured()
             || connection.has_peer_certificate
             || connection.remote_address.is_local();
         let is_confirmed = !confirmation.is_empty();
