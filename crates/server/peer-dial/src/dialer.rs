@@ -16,15 +16,14 @@ use config::{Config, TlsConfig, Url};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use tls::{ClientTls, TlsError};
+use tls::{ClientStream, ClientTls, TlsError};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
 
 /// A connection to another member.
-pub type PeerSocket = Either<PlainSocket, TlsStream<PlainSocket>>;
+pub type PeerSocket = Either<PlainSocket, ClientStream<PlainSocket>>;
 
 /// A connection without TLS.
 type PlainSocket = Either<TcpStream, UnixStream>;

@@ -1,21 +1,17 @@
 //! Which certificates of trusted authorities are accepted: allowed names, and those that were not revoked.
-//!
-//! The list of revoked certificates is compared as in etcd: a serial number counts for all authorities, also for those of the
-//! chain, and neither the signature of the list nor its dates are verified. Whoever can write the file decides.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use config::{AllowedNames, TlsConfig};
+use metastore_certificates::NameFilter;
 use metastore_certificates::names::{self, Hosts};
-use metastore_certificates::{NameFilter, files, pem};
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, OtherError};
-use x509_parser::{parse_x509_certificate, parse_x509_crl};
+use x509_parser::parse_x509_certificate;
 
 use super::TlsError;
+use super::revocations::Revocations;
 
 #[derive(Debug)]
 pub(super) struct Allowed(pub(super) AllowedNames);
@@ -23,8 +19,7 @@ pub(super) struct Allowed(pub(super) AllowedNames);
 #[derive(Debug)]
 pub(super) struct AcceptedCertificates {
     allowed: Allowed,
-    /// Serial numbers, without leading zeros.
-    revoked: BTreeSet<Vec<u8>>,
+    revoked: Revocations,
 }
 
 /// Why a certificate of a trusted authority is refused.
@@ -43,7 +38,8 @@ enum Refused {
 
 impl AcceptedCertificates {
     pub(super) fn read(config: &TlsConfig) -> Result<AcceptedCertificates, TlsError> {
-        let revoked = config.revoked.as_deref().map(read_revoked).transpose()?.unwrap_or_default();
+        let revoked = config.revoked.as_deref().map(Revocations::read).transpose()?;
+        let revoked = revoked.unwrap_or_default();
         Ok(AcceptedCertificates { allowed: Allowed(config.allowed.clone()), revoked })
     }
 
@@ -70,7 +66,7 @@ impl AcceptedCertificates {
             return Ok(());
         }
         let (_, parsed) = parse_x509_certificate(certificate).map_err(|_| Refused::Unreadable)?;
-        match self.revoked.contains(&parsed.serial.to_bytes_be()) {
+        match self.revoked.contains(&parsed) {
             true => Err(Refused::Revoked(parsed.raw_serial_as_string())),
             false => Ok(()),
         }
@@ -119,26 +115,4 @@ impl NameFilter for Allowed {
 pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     names::common_name(certificate)
         .filter(|name| !name.is_empty() && !name.contains(char::is_control))
-}
-
-/// The serial numbers in the lists of a file, which is in DER or PEM format.
-fn read_revoked(path: &Path) -> Result<BTreeSet<Vec<u8>>, TlsError> {
-    let bytes = files::read("the revoked certificates", path)?;
-    let blocks = pem::blocks(&bytes).into_iter().filter(|block| block.label == "X509 CRL");
-    let mut lists: Vec<Vec<u8>> = blocks.map(|block| block.der).collect();
-    // A damaged list is not skipped: its certificates would be accepted again.
-    if lists.len() != pem::text(&bytes).matches("-----BEGIN X509 CRL").count() {
-        return Err(TlsError::NoRevocationList(path.to_owned()));
-    }
-    if lists.is_empty() {
-        lists.push(bytes);
-    }
-    let mut revoked = BTreeSet::new();
-    for list in &lists {
-        let (_, list) =
-            parse_x509_crl(list).map_err(|_| TlsError::NoRevocationList(path.to_owned()))?;
-        let serials = list.iter_revoked_certificates();
-        revoked.extend(serials.map(|certificate| certificate.user_certificate.to_bytes_be()));
-    }
-    Ok(revoked)
 }

@@ -11,11 +11,11 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use super::accepted::explain;
-use super::credentials::{Credentials, Part};
-use super::{TlsError, provider, versions};
+use super::credentials::{Credentials, Part, Role};
+use super::open_connections::OpenConnections;
+use super::{ClientStream, TlsError, provider, versions};
 
 /// Opens TLS connections with the certificates in the files of a configuration. Clones share them.
 #[derive(Clone)]
@@ -28,6 +28,7 @@ struct Shared {
     /// Read for the first connection, if no flag configures it: then the certificates that the system trusts have to be
     /// read, and most members without these flags never need them.
     current: ArcSwapOption<Current>,
+    open: OpenConnections,
 }
 
 /// Made from the files.
@@ -43,34 +44,52 @@ impl ClientTls {
         config: &TlsConfig,
         protocols: &'static [&'static str],
     ) -> Result<ClientTls, TlsError> {
-        let shared = Shared { config: config.clone(), protocols, current: ArcSwapOption::empty() };
+        let shared = Shared {
+            config: config.clone(),
+            protocols,
+            current: ArcSwapOption::empty(),
+            open: OpenConnections::default(),
+        };
         if is_configured(config) {
             shared.current.store(Some(Arc::new(Current::read(config, protocols)?)));
         }
         Ok(ClientTls(Arc::new(shared)))
     }
 
-    /// Reads some of the files again, for new connections. After an error, nothing has changed.
+    /// Reads some of the files again, and ends the connections that they reject. After an error,
+    /// nothing has changed.
     pub(super) fn read_again(&self, part: &Part) -> Result<(), TlsError> {
         let credentials = self.current()?.credentials.read_again(&self.0.config, part)?;
         let current = Current::new(&self.0.config, self.0.protocols, credentials)?;
+        self.0.open.verify_again(&current.credentials, part);
         self.0.current.store(Some(Arc::new(current)));
         Ok(())
+    }
+
+    /// `None` if no file has been read yet.
+    pub(super) fn credentials(&self) -> Option<Credentials> {
+        self.0.current.load_full().map(|current| current.credentials.clone())
     }
 
     /// Waits for the end of the handshake, and verifies the certificate of the server.
     ///
     /// # Errors
     /// The handshake fails, or the certificate is not accepted.
-    pub async fn connect<S>(&self, name: ServerName<'static>, socket: S) -> io::Result<TlsStream<S>>
+    pub async fn connect<S>(
+        &self,
+        name: ServerName<'static>,
+        socket: S,
+    ) -> io::Result<ClientStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let current = self.current().map_err(io::Error::other)?;
-        let stream = current.connector.connect(name, socket).await.map_err(explain)?;
+        let stream = current.connector.connect(name.clone(), socket).await.map_err(explain)?;
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
         current.credentials.accepted.check(shown)?;
-        Ok(stream)
+
+        let rejection = self.0.open.add(shown, Role::Server(Some(name)), &current.credentials)?;
+        Ok(ClientStream { stream, rejection })
     }
 
     fn current(&self) -> Result<Arc<Current>, TlsError> {

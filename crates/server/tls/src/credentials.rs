@@ -1,13 +1,20 @@
 //! The contents of the TLS files of a server or a client, in parts that are replaced independently.
 
+use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::{Certificate, CertificateFiles, TlsConfig};
 use metastore_certificates::Authorities;
-use rustls::sign::SingleCertAndKey;
+use rustls::client::ResolvesClientCert as _;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CertificateError, Error};
 
-use super::accepted::AcceptedCertificates;
+use super::accepted::{AcceptedCertificates, explain};
 use super::{TlsError, authorities, read_identity};
 
 #[derive(Clone)]
@@ -26,6 +33,13 @@ pub(super) enum Part {
     Identity(CertificateFiles),
     Authorities(PathBuf),
     Revoked(PathBuf),
+}
+
+/// Who shows a certificate.
+pub(super) enum Role {
+    Client,
+    /// With the name that it must have, if any.
+    Server(Option<ServerName<'static>>),
 }
 
 impl Credentials {
@@ -60,6 +74,45 @@ impl Credentials {
             Part::Identity(_) | Part::Authorities(_) => {}
         }
         Ok(new)
+    }
+
+    /// Verifies the certificates of the other side, its own first, as a handshake at `time` would.
+    pub(super) fn verify(
+        &self,
+        shown: &[CertificateDer<'_>],
+        role: &Role,
+        time: UnixTime,
+    ) -> io::Result<()> {
+        if let (Some(authorities), [own, rest @ ..]) = (&self.authorities, shown) {
+            let as_server = |name: &ServerName<'_>| {
+                authorities.verify_server_cert(own, rest, name, &[], time).map(drop)
+            };
+            let verified = match role {
+                Role::Client => authorities.verify_client_cert(own, rest, time).map(drop),
+                Role::Server(Some(name)) => as_server(name),
+                // The name is verified last.
+                Role::Server(None) => match as_server(&Ipv4Addr::UNSPECIFIED.into()) {
+                    Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+                        ..
+                    })) => Ok(()),
+                    verified => verified,
+                },
+            };
+            verified.map_err(|error| explain(io::Error::other(error)))?;
+        }
+
+        self.accepted.check(shown)
+    }
+
+    /// Whether both have their CAs and revocations from the same reading of the files.
+    pub(super) fn accepts_like(&self, other: &Credentials) -> bool {
+        let authorities = |it: &Credentials| it.authorities.as_ref().map(Arc::as_ptr);
+        authorities(self) == authorities(other) && Arc::ptr_eq(&self.accepted, &other.accepted)
+    }
+
+    /// The certificates that this side shows, after their files.
+    pub(super) fn own_certificates(&self) -> Option<(Part, Arc<CertifiedKey>)> {
+        Some((Part::Identity(self.own.clone()?), self.identity.as_ref()?.resolve(&[], &[])?))
     }
 }
 

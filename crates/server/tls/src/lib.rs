@@ -19,11 +19,15 @@ mod accepted;
 mod address;
 pub mod changed_files;
 mod client;
+mod client_stream;
 mod client_verifier;
 mod credentials;
 mod expiry;
 mod generated;
+mod open_connections;
+mod own_certificates;
 mod reload;
+mod revocations;
 mod server;
 
 use std::path::{Path, PathBuf};
@@ -36,8 +40,10 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{SupportedProtocolVersion, version};
 
 pub use client::ClientTls;
+pub use client_stream::ClientStream;
 pub use metastore_certificates::Authorities;
 pub use metastore_certificates::files::authorities as read_authorities;
+pub use open_connections::Rejection;
 pub use reload::{Reloading, TlsFiles};
 pub use server::{Accepted, MemberCertificate, ServerTls};
 

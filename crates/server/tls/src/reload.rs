@@ -7,7 +7,8 @@
 //!
 //! A certificate and its key are two files: between two writes they do not fit together, which the second look avoids.
 //! Each such pair, the CAs and the list of revoked certificates are watched separately, so a broken file holds back no other.
-//! Connections that exist stay open, and keep the certificates of their handshake.
+//! Connections that exist keep the certificates of their handshake, and stay open unless the new
+//! CAs or revocations reject those.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,12 +17,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 
 use config::{Certificate, Config, TlsConfig, chain};
+use rustls::pki_types::UnixTime;
 use telemetry::metrics::METRICS;
 
 use super::{ClientTls, ServerTls, expiry, generated};
 use crate::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
 use crate::credentials::Part;
 use crate::expiry::Expiry;
+use crate::own_certificates::OwnCertificates;
 
 /// How often a certificate is reported that ends soon.
 const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -30,6 +33,7 @@ const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct TlsFiles {
     clients: Files,
     members: Files,
+    own: OwnCertificates,
     /// How long before its end a certificate is reported.
     notice: Duration,
 }
@@ -46,6 +50,7 @@ impl TlsFiles {
         TlsFiles {
             clients,
             members: Files::new(&config.peer_tls, "peer-"),
+            own: OwnCertificates::new(config),
             notice: config.diagnosis.certificate_notice,
         }
     }
@@ -68,16 +73,20 @@ impl TlsFiles {
     ) -> io::Result<Reloading> {
         let notice = self.notice;
         let mut sides = [
-            Side { with: "clients", files: self.clients, server: clients, client: None },
+            Side { with: "clients", files: self.clients, server: clients, client: None, own: None },
             Side {
                 with: "members",
                 files: self.members,
                 server: members,
                 client: Some(to_members),
+                own: Some(self.own),
             },
         ];
         METRICS.certificate_notice.set(i64::try_from(notice.as_secs()).unwrap_or(i64::MAX));
-        sides.iter().for_each(|side| side.files.set_metrics());
+        for side in &mut sides {
+            side.verify_own();
+            side.files.set_metrics();
+        }
         let (running, stopped) = mpsc::channel();
         if sides.iter().all(|side| side.files.parts.is_empty()) {
             return Ok(Reloading { _running: running });
@@ -114,6 +123,8 @@ struct Side {
     files: Files,
     server: Option<ServerTls>,
     client: Option<ClientTls>,
+    /// `None` for clients, whose CAs this member does not know.
+    own: Option<OwnCertificates>,
 }
 
 impl Side {
@@ -122,6 +133,10 @@ impl Side {
         let (with, mut used) = (self.with, Vec::new());
         let changes: Vec<bool> = self.files.parts.iter_mut().map(|it| it.changed.look()).collect();
         if !changes.contains(&true) {
+            // A certificate also begins and expires.
+            if self.verify_own() {
+                self.files.set_metrics();
+            }
             return false;
         }
 
@@ -152,6 +167,7 @@ impl Side {
             }
         }
 
+        self.verify_own();
         self.files.set_metrics();
         if used.is_empty() {
             return false;
@@ -159,6 +175,22 @@ impl Side {
 
         tracing::info!(with, files = used.join(","), "new connections use the changed TLS files");
         true
+    }
+
+    /// Returns whether other certificates are rejected than before.
+    fn verify_own(&mut self) -> bool {
+        let client = self.client.as_ref().and_then(ClientTls::credentials);
+        let (Some(own), Some(server), Some(client)) = (&mut self.own, &self.server, client) else {
+            return false;
+        };
+        own.verify(&server.credentials(), &client, UnixTime::now());
+
+        let mut has_changed = false;
+        for watched in &mut self.files.parts {
+            let is_rejected = own.is_rejected(&watched.part);
+            has_changed |= std::mem::replace(&mut watched.is_rejected, is_rejected) != is_rejected;
+        }
+        has_changed
     }
 }
 
@@ -178,6 +210,8 @@ struct WatchedPart {
     expiry: Option<Expiry>,
     /// Whether its last change was rejected.
     has_failed: bool,
+    /// Whether the other members would reject its certificate.
+    is_rejected: bool,
 }
 
 impl Files {
@@ -187,6 +221,7 @@ impl Files {
             changed: ChangedFiles::new(part.paths()),
             expiry: Expiry::of(&part),
             has_failed: false,
+            is_rejected: false,
             part,
         };
         let generated = match &config.certificate {
@@ -211,7 +246,8 @@ impl Files {
                 ("", Part::Revoked(_)) => format!("client-{}", watched.flag),
                 (prefix, _) => format!("{prefix}{}", watched.flag),
             };
-            METRICS.tls_reload_failed.with_label_values(&[flag]).set(watched.has_failed.into());
+            let is_unusable = watched.has_failed || watched.is_rejected;
+            METRICS.tls_reload_failed.with_label_values(&[flag]).set(is_unusable.into());
         }
     }
 }

@@ -16,7 +16,8 @@ use tokio_rustls::server::TlsStream;
 
 use super::accepted::{common_name, explain};
 use super::client_verifier::ClientVerifier;
-use super::credentials::{Credentials, Part};
+use super::credentials::{Credentials, Part, Role};
+use super::open_connections::{OpenConnections, Rejection};
 use super::{TlsError, address, generated, provider, versions};
 
 /// Accepts TLS connections with the certificates in the files of a configuration. Clones share them.
@@ -26,6 +27,7 @@ pub struct ServerTls(Arc<Shared>);
 struct Shared {
     config: TlsConfig,
     current: ArcSwap<Current>,
+    open: OpenConnections,
 }
 
 /// Made from the files.
@@ -45,6 +47,8 @@ pub struct Accepted<S> {
     pub server_name: Option<String>,
     /// `None` for clients, and if the names in the certificates of members are not verified.
     pub member: Option<MemberCertificate>,
+    /// The caller closes the connection when this completes.
+    pub rejection: Rejection,
 }
 
 /// The verified certificate with which another member has connected.
@@ -65,14 +69,22 @@ impl ServerTls {
     pub fn new(config: &TlsConfig) -> Result<Option<ServerTls>, TlsError> {
         let Some(certificate) = &config.certificate else { return Ok(None) };
         let current = ArcSwap::from_pointee(Current::read(config, certificate)?);
-        Ok(Some(ServerTls(Arc::new(Shared { config: config.clone(), current }))))
+        let open = OpenConnections::default();
+        Ok(Some(ServerTls(Arc::new(Shared { config: config.clone(), current, open }))))
     }
 
-    /// Reads some of the files again, for new connections. After an error, nothing has changed.
+    /// Reads some of the files again, and ends the connections that they reject. After an error,
+    /// nothing has changed.
     pub(super) fn read_again(&self, part: &Part) -> Result<(), TlsError> {
         let credentials = self.0.current.load().credentials.read_again(&self.0.config, part)?;
-        self.0.current.store(Arc::new(Current::new(&self.0.config, credentials)?));
+        let current = Current::new(&self.0.config, credentials)?;
+        self.0.open.verify_again(&current.credentials, part);
+        self.0.current.store(Arc::new(current));
         Ok(())
+    }
+
+    pub(super) fn credentials(&self) -> Credentials {
+        self.0.current.load().credentials.clone()
     }
 
     /// Waits for the end of the handshake, and verifies the certificate of the client. A unix socket has no address.
@@ -98,6 +110,7 @@ impl ServerTls {
                 common_name: None,
                 server_name,
                 member: None,
+                rejection: Rejection::default(),
             });
         };
         current.credentials.accepted.check(&shown)?;
@@ -108,7 +121,9 @@ impl ServerTls {
         let user = common_name.clone().filter(|_| self.0.config.client_cert_auth);
         let member =
             self.0.config.verify_client_address.then(|| MemberCertificate(certificate.clone()));
-        Ok(Accepted { stream, user, common_name, server_name, member })
+
+        let rejection = self.0.open.add(&shown, Role::Client, &current.credentials)?;
+        Ok(Accepted { stream, user, common_name, server_name, member, rejection })
     }
 }
 

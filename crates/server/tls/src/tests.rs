@@ -1,5 +1,7 @@
 //! Handshakes between a server and a client, over a pipe.
 
+mod reloads;
+
 use std::net::IpAddr;
 
 use config::Config;
@@ -21,11 +23,15 @@ impl Folder {
         self.0.path().join(name)
     }
 
-    /// TLS with these flags, in which `@` stands for the folder.
     fn tls(&self, flags: &str) -> TlsConfig {
+        self.config(flags).peer_tls
+    }
+
+    /// A member with these flags, in which `@` stands for the folder.
+    fn config(&self, flags: &str) -> Config {
         let flags = flags.replace('@', &format!("{}/", self.0.path().display()));
         let words: Vec<&str> = flags.split_whitespace().collect();
-        Config::from_flags(&words).expect("good flags").config.peer_tls
+        Config::from_flags(&words).expect("good flags").config
     }
 
     /// TLS of a member that shows the certificate `name`, and accepts those of the authority `ca`.
@@ -215,7 +221,11 @@ async fn names_and_revocation_apply_to_the_certificates_of_private_authorities()
     write("server", &ca.sign("server", options));
     let old = ca.sign("old", "version=1");
     write("old", &old);
-    Authority::new(folder.0.path(), "other").revoke("list", &[old.serial]);
+    let list_folder = Folder::new();
+    Authority::new(list_folder.0.path(), "ca").revoke("list", &[old.serial]);
+    for name in ["list.crl", "list.crl.pem"] {
+        std::fs::copy(list_folder.path(name), folder.path(name)).expect("copied");
+    }
     let list = std::fs::read_to_string(folder.path("list.crl.pem")).expect("read");
     let utf16: Vec<u8> = list.encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(folder.path("utf16.crl"), utf16).expect("written");

@@ -27,7 +27,7 @@ use rustix::net::{RecvFlags, recv};
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::shutdown::Shutdown;
 use telemetry::supervised;
-use tls::{Accepted, MemberCertificate, ServerTls};
+use tls::{Accepted, MemberCertificate, Rejection, ServerTls};
 use tokio::io::{AsyncRead, Interest};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
@@ -69,6 +69,7 @@ struct Opened {
     certificate: Option<String>,
     way_in: WayIn,
     member: Option<MemberCertificate>,
+    rejection: Rejection,
 }
 
 /// Serves connections. Cheap to clone: each connection has its own.
@@ -172,6 +173,7 @@ impl Server {
                 certificate: None,
                 way_in: WayIn::default(),
                 member: None,
+                rejection: Rejection::default(),
             });
         };
         let handshake = self.handshakes.drive(async move {
@@ -181,10 +183,10 @@ impl Server {
         });
         let handshake = tokio::time::timeout(self.limits.tls_handshake, handshake);
         match handshake.await.unwrap_or_else(|late| Ok(Err(late.into()))).ok()? {
-            Ok(Accepted { stream, user, common_name, server_name, member }) => {
+            Ok(Accepted { stream, user, common_name, server_name, member, rejection }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
                 let way_in = WayIn { port_offset: 0, server_name, common_name };
-                Some(Opened { socket, certificate: user, way_in, member })
+                Some(Opened { socket, certificate: user, way_in, member, rejection })
             }
             // Probes connect and send nothing.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
@@ -219,7 +221,7 @@ impl Server {
         memory: MemoryBudget,
         slot: &Arc<ConnectionSlot>,
     ) {
-        let Opened { socket, certificate, way_in, member } = opened;
+        let Opened { socket, certificate, way_in, member, rejection } = opened;
         let deadlines = self.age_limit.begin();
         let drain = Drain { too_old: deadlines.drain, shutdown: self.shutdown.child() };
         let is_http2 = socket.is_http2();
@@ -268,7 +270,7 @@ impl Server {
         let served = pin!(served);
         tokio::select! {
             biased;
-            () = self.until_closed(&connection, slot, address, &drain.shutdown) => {}
+            () = self.until_closed(&connection, slot, rejection, address, &drain.shutdown) => {}
             () = socket.run(served) => {}
             () = until_silent(&socket, self.protocols.ping_times.filter(|_| is_http2)) => {
                 tracing::debug!(%address, "closing a connection that does not respond to pings");
@@ -281,6 +283,7 @@ impl Server {
         &self,
         connection: &Connection,
         slot: &ConnectionSlot,
+        rejection: Rejection,
         address: RemoteAddress,
         own: &Shutdown,
     ) {
@@ -291,6 +294,12 @@ impl Server {
             () = slot.until_rejected() => {
                 METRICS.refused("connections");
                 tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
+                own.draining.cancel();
+                own.closed.cancel();
+            }
+            // After a change of CAs, the client may return with a new certificate. So it learns
+            // which requests were not executed.
+            () = rejection => {
                 own.draining.cancel();
                 own.closed.cancel();
             }

@@ -70,7 +70,10 @@ impl Dialer {
         Ok(http1::Response::parse(&received)?.status)
     }
 
-    async fn dial(&self, url: &str) -> io::Result<TlsStream<Either<TcpStream, UnixStream>>> {
+    pub(crate) async fn dial(
+        &self,
+        url: &str,
+    ) -> io::Result<TlsStream<Either<TcpStream, UnixStream>>> {
         let (host, socket) = match url.split_once("://").expect("a URL") {
             ("unixs", path) => ("localhost", Either::Right(UnixStream::connect(path).await?)),
             (_, address) => {

@@ -1,5 +1,7 @@
 //! A member whose listeners speak TLS.
 
+mod open_connections;
+
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
