@@ -3,6 +3,8 @@
 //! All are valid from 1970 to 9999, so no clock can make a member fail. They have the key usages
 //! and key identifiers that strict verification demands.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
@@ -12,6 +14,8 @@ use rcgen::{
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::macros::datetime;
+
+use crate::serial::Serial;
 
 const BEGIN: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 /// RFC 5280 gives this time to certificates without an end.
@@ -60,7 +64,7 @@ impl Authority {
         Ok(Authority { name, key })
     }
 
-    pub(crate) fn sign(&self, subject: Subject<'_>, serial: u64) -> Result<Identity> {
+    pub(crate) fn sign(&self, subject: Subject<'_>) -> Result<Identity> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
         let (kind, name, host, usages) = match subject {
@@ -77,7 +81,7 @@ impl Authority {
         let mut parameters = named(kind, name);
         parameters.subject_alt_names =
             CertificateParams::new(Vec::from_iter(host.map(str::to_owned)))?.subject_alt_names;
-        parameters.serial_number = Some(serial.into());
+        parameters.serial_number = Some(SerialNumber::from_slice(Serial::random()?.bytes()));
         parameters.is_ca = IsCa::ExplicitNoCa;
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = usages;
@@ -89,9 +93,9 @@ impl Authority {
     }
 
     /// The revocation list with this number, in PEM format.
-    pub(crate) fn revoke(&self, number: u64, serials: impl Iterator<Item = u64>) -> Result<String> {
-        let entry = |serial| RevokedCertParams {
-            serial_number: SerialNumber::from(serial),
+    pub(crate) fn revoke(&self, number: u64, serials: &BTreeSet<Serial>) -> Result<String> {
+        let entry = |serial: &Serial| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(serial.bytes()),
             revocation_time: BEGIN,
             reason_code: None,
             invalidity_date: None,
@@ -101,7 +105,7 @@ impl Authority {
             next_update: END,
             crl_number: number.into(),
             issuing_distribution_point: None,
-            revoked_certs: serials.map(entry).collect(),
+            revoked_certs: serials.iter().map(entry).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
         Ok(parameters.signed_by(&self.issuer())?.pem()?)

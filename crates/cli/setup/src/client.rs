@@ -3,11 +3,11 @@
 //! Without authentication, any certificate would have all rights.
 
 pub(crate) mod folder;
-pub(crate) mod session;
+mod session;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use crate::address::{self, CLIENT_PORT};
@@ -38,7 +38,7 @@ impl Client {
         ensure!(!prefix.is_empty(), "the prefix is empty: name one, such as /{name}/");
 
         let mut directory = Directory::open(&self.directory)?;
-        let is_member = directory.state.member_names().any(|it| it == name);
+        let is_member = directory.state.ledger.member_names().any(|it| it == name);
         ensure!(!is_member, "{name} is a member: choose another name");
         folder::write_all(&mut directory)?;
 
@@ -53,7 +53,7 @@ impl Client {
             None => self.password.then(files::random_hex::<16>).transpose()?,
         };
 
-        let cluster = Session::new(&directory);
+        let cluster = Session::new(&directory, ROOT);
         cluster.wait()?;
         if !path.exists() {
             ensure!(
@@ -66,7 +66,15 @@ impl Client {
         directory.save()?;
 
         cluster.enable_authentication()?;
-        if !path.exists() {
+        if path.exists() {
+            Session::new(&directory, name).check_certificate().with_context(|| {
+                format!(
+                    "the cluster does not accept {}: if another copy of the cluster directory has \
+                     revoked it, run `metastore setup merge`",
+                    path.display()
+                )
+            })?;
+        } else {
             // A former client of this name has left its rights and its password.
             cluster.delete_user_and_role(name)?;
         }

@@ -1,5 +1,7 @@
 //! `setup cluster`: writes the cluster directory.
 
+mod former_members;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,7 +10,6 @@ use serde_json::Value;
 
 use crate::address::{self, Member};
 use crate::client::folder;
-use crate::client::session::Session;
 use crate::directory::{Directory, ROOT};
 use crate::files::{self, quoted};
 use crate::program;
@@ -36,6 +37,9 @@ pub(crate) struct Cluster {
     /// Draw a new token, to restore a backup on these members.
     #[arg(long)]
     restore: bool,
+    /// Restore although a former member gives no response. Make sure that it does not run.
+    #[arg(long, requires = "restore")]
+    assume_stopped: bool,
 }
 
 impl Cluster {
@@ -52,13 +56,12 @@ impl Cluster {
             false => Directory::open_or_create(&self.directory, DEFAULT_BACKUP_STORE)?,
         };
         let draws_token = self.restore && !directory.state.awaits_restore;
-        ensure!(
-            !(draws_token && Session::new(&directory).has_member()),
-            "a former member still serves: stop all of them before a restore"
-        );
+        if draws_token {
+            former_members::check_stopped(&directory.state.members, self.assume_stopped)?;
+        }
 
         let state = &mut directory.state;
-        let is_client = |it: &&Member| state.client_names().any(|name| name == it.name);
+        let is_client = |it: &&Member| state.ledger.client_names().any(|name| name == it.name);
         if let Some(Member { name, .. }) = members.iter().find(is_client) {
             anyhow::bail!("{name} is a client: name the member otherwise");
         }

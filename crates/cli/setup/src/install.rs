@@ -5,10 +5,11 @@
 //! ```
 //!
 //! Nothing changes before the step "write". A later installation changes only the certificates, the
-//! revocation list and `initial-cluster`, so the operator's edits stay.
+//! revocation list and `initial-cluster`, and adds `require-auth`, so the operator's edits stay.
 
 mod installed;
 mod owner;
+pub(crate) mod revocations;
 mod settings;
 
 use std::ffi::OsString;
@@ -21,7 +22,7 @@ use clap::Args;
 use crate::address;
 use crate::files::{self, quoted};
 use crate::member_file::MemberFile;
-use crate::program;
+use crate::{keys, program};
 use installed::Installed;
 use owner::Owner;
 use settings::{KEY_FILE, PKI, SETTINGS_FILE};
@@ -84,6 +85,7 @@ impl Install {
                 target.owner.keep(&target.data_dir, &target.directory.join(SETTINGS_FILE));
             }
         }
+        target.keep_installed(installed.is_some())?;
         let is_new_data_dir = !target.data_dir.exists();
 
         let staged = target.directory.join(".setup");
@@ -232,6 +234,20 @@ impl Install {
 }
 
 impl Target {
+    /// Adds the revocations and keys of this machine to those of the member file.
+    fn keep_installed(&mut self, has_member: bool) -> Result<()> {
+        let of_other_authorities = revocations::check(self)?;
+        if has_member {
+            self.file.revoked += &of_other_authorities;
+            return Ok(());
+        }
+
+        // Only a first installation writes the keys. Lists of other CAs are then left over.
+        let installed_keys = files::read(&self.directory.join(KEY_FILE))?.unwrap_or_default();
+        self.file.encryption_keys = keys::merge(&self.file.encryption_keys, &installed_keys);
+        Ok(())
+    }
+
     /// The settings come last, because they show that the other files belong to this cluster.
     fn write(&self, installed: Option<&Installed>) -> Result<String> {
         let Target { file, directory, .. } = self;
@@ -252,9 +268,11 @@ impl Target {
         if installed.has_other_list {
             self.write_file(&settings_file, &installed.settings)?;
         }
+        let note = settings::require_auth(self)?;
+
         Ok(format!(
             "Updated the certificates, the revocation list and `initial-cluster` of {} in {}. The \
-             member needs no restart for them.\n{}",
+             member needs no restart for them.\n{note}{}",
             file.own.name,
             directory.display(),
             installed.warnings
@@ -281,7 +299,7 @@ impl Target {
         files::create_directory(&pki, 0o755)?;
 
         // The list comes first, because it has the generation of the other files.
-        let revoked = installed::with_generation(&self.file);
+        let revoked = revocations::with_generation(&self.file);
         self.write_file(&pki.join(settings::REVOKED_FILE), &revoked)?;
         if installed.is_none() {
             self.write_file(&pki.join("clients-ca.crt"), clients_ca)?;

@@ -4,6 +4,7 @@
 //! ```text
 //! cluster ─▶ cluster directory ─┬▶ m1.member ─▶ install ─▶ /etc/metastore
 //! revoke ───▶    (all secrets)  └▶ client ─▶ clients/shop
+//! merge ────▶
 //! ```
 //!
 //! These are the files that an operator could write by hand, and a member knows nothing of this
@@ -18,9 +19,13 @@ mod cluster;
 mod directory;
 mod files;
 mod install;
+mod keys;
+mod ledger;
 mod member_file;
+mod merge;
 mod program;
 mod revoke;
+mod serial;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -36,6 +41,7 @@ enum Command {
     Install(install::Install),
     Client(client::Client),
     Revoke(revoke::Revoke),
+    Merge(merge::Merge),
 }
 
 /// Runs the command with the words after `setup`.
@@ -45,6 +51,7 @@ pub fn run(words: Vec<OsString>) -> ExitCode {
         Command::Install(command) => command.run(),
         Command::Client(command) => command.run(),
         Command::Revoke(command) => command.run(),
+        Command::Merge(command) => command.run(),
     };
 
     // An error means that the reader has closed the output.

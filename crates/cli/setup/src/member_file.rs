@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::address::Member;
 use crate::authority::Identity;
 
-/// The format of member files and of the cluster directory.
+/// The format of member files.
 pub(crate) const FORMAT: u64 = 1;
 
 /// A revocation list of a million certificates is smaller.
@@ -52,7 +52,7 @@ impl MemberFile {
         read.with_context(|| format!("read {name}"))?;
 
         let text = conventions::text_file::decode(bytes).unwrap_or_default();
-        let file: Option<MemberFile> = parse(&text, &name)?;
+        let file: Option<MemberFile> = parse(&text, &name, FORMAT)?;
         file.with_context(|| {
             format!("{name} is no whole member file: copy NAME.member from the cluster directory")
         })
@@ -60,16 +60,20 @@ impl MemberFile {
 }
 
 /// `None` if it is damaged. The cause is left out, because it may quote a secret.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str, name: &str) -> Result<Option<T>> {
+pub(crate) fn parse<T: DeserializeOwned>(
+    text: &str,
+    name: &str,
+    format_max: u64,
+) -> Result<Option<T>> {
     #[derive(Deserialize)]
     struct Head {
         format: u64,
     }
 
     let Ok(Head { format }) = serde_json::from_str(text) else { return Ok(None) };
-    if format > FORMAT {
+    if format > format_max {
         bail!("a newer release has written {name}: upgrade MetaStore on this machine");
     }
-    ensure!(format == FORMAT, "{name} has the unknown format {format}: copy it again");
+    ensure!(format > 0, "{name} has the unknown format {format}: copy it again");
     Ok(serde_json::from_str(text).ok())
 }

@@ -7,7 +7,6 @@ use clap::Args;
 
 use crate::client::folder;
 use crate::directory::{Directory, ROOT};
-use crate::files;
 
 /// Revokes all certificates of a client or a member.
 ///
@@ -24,10 +23,10 @@ impl Revoke {
     pub(crate) fn run(&self) -> Result<String> {
         let name = self.name.as_str();
         let mut directory = Directory::open(&self.directory)?;
-        let state = &directory.state;
+        let ledger = &directory.state.ledger;
 
-        let was_member = state.member_names().any(|it| it == name);
-        let mut known: Vec<_> = state.member_names().chain(state.client_names()).collect();
+        let was_member = ledger.member_names().any(|it| it == name);
+        let mut known: Vec<_> = ledger.member_names().chain(ledger.client_names()).collect();
         known.sort_unstable();
         known.dedup();
         ensure!(
@@ -36,20 +35,28 @@ impl Revoke {
             known.join(", ")
         );
 
-        // No folder must stay with a revoked certificate, which the next command would take as
-        // valid.
-        files::remove(&directory.client_folder(name))?;
+        let revoked_before = ledger.revoked.clone();
         directory.state.revoke(name);
         directory.save()?;
+        folder::remove(&directory, name)?;
         folder::write_all(&mut directory)?;
 
         let mut text = format!("Revoked the certificates of {name}, and wrote the member files.\n");
         if name == ROOT || directory.state.is_member(name) {
             text += &format!("{name} has new ones in {}.\n", directory.path.display());
         }
+
+        let ledger = &directory.state.ledger;
+        let holders = ledger.holders(&(&ledger.revoked - &revoked_before));
+        for other in holders.into_iter().filter(|it| *it != name) {
+            text += &format!(
+                "Warning: this also revokes a certificate of {other}, which another copy has given \
+                 the same serial number. A client needs `metastore setup client` again.\n"
+            );
+        }
+
         text += "Next, install each member file on its machine:\n";
         text += &directory.install_commands("");
-        text += "Open connections stay. To close them, then restart one member after the other.\n";
         if directory.state.users.contains(name) {
             text += "Its user stays, with its password if it has one. To delete it too:\n";
             text += &format!("  metastorectl user delete {name}\n");

@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 
 use crate::address;
-use crate::authority::Subject;
-use crate::directory::{Directory, ROOT};
+use crate::authority::{Identity, Subject};
+use crate::directory::{CLIENTS, Directory, ROOT};
 use crate::files::{self, quoted};
 
 pub(crate) const VARIABLES: &str = "env";
@@ -15,14 +15,17 @@ pub(crate) const PASSWORD: &str = "password";
 const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "client.crt";
 const KEY: &str = "client.key";
+const STAGED: &str = ".setup";
 
-/// Creates root's folder if it is missing, and gives all folders the present endpoints.
+/// Removes the folders with revoked certificates, creates root's if it is missing, and gives all
+/// the present endpoints.
 pub(crate) fn write_all(directory: &mut Directory) -> Result<()> {
+    remove_revoked(directory)?;
     if !directory.client_folder(ROOT).exists() {
         create(directory, ROOT, None)?;
     }
 
-    for name in directory.state.client_names() {
+    for name in directory.state.ledger.client_names() {
         let folder = directory.client_folder(name);
         if folder.exists() {
             write_variables(directory, &folder, name)?;
@@ -31,13 +34,68 @@ pub(crate) fn write_all(directory: &mut Directory) -> Result<()> {
     Ok(())
 }
 
+/// Copying a cluster directory over an older copy leaves such folders.
+pub(crate) fn remove_revoked(directory: &Directory) -> Result<()> {
+    for name in directory.state.ledger.client_names() {
+        let folder = directory.client_folder(name);
+        if certificate(&folder).is_some_and(|it| directory.state.is_revoked(&it)) {
+            remove(directory, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// It disappears with one rename, because half a folder would count as a whole one.
+pub(crate) fn remove(directory: &Directory, name: &str) -> Result<()> {
+    let folder = directory.client_folder(name);
+    let staged = folder.with_file_name(STAGED);
+
+    files::remove(&staged)?;
+    if folder.exists() {
+        files::rename(&folder, &staged).with_context(|| format!("remove {}", folder.display()))?;
+    }
+    Ok(files::remove(&staged)?)
+}
+
+/// Copies the folders that only `source` has, which is another copy of the cluster directory.
+pub(crate) fn copy_missing(directory: &Directory, source: &Path) -> Result<()> {
+    for name in directory.state.ledger.client_names() {
+        let from = source.join(CLIENTS).join(name);
+        let (Some(certificate), Some(key)) = (certificate(&from), files::read(&from.join(KEY))?)
+        else {
+            continue;
+        };
+        if directory.client_folder(name).exists() || directory.state.is_revoked(&certificate) {
+            continue;
+        }
+
+        let password = files::read(&from.join(PASSWORD))?;
+        write(directory, name, &Identity { certificate, key }, password.as_deref().map(str::trim))?;
+    }
+    Ok(())
+}
+
+/// `None` if it cannot be read, which must not keep another client from being revoked.
+pub(crate) fn certificate(folder: &Path) -> Option<String> {
+    files::read(&folder.join(CERTIFICATE)).ok()?
+}
+
 pub(crate) fn create(directory: &mut Directory, name: &str, password: Option<&str>) -> Result<()> {
     let subject = if password.is_some() { Subject::Application(name) } else { Subject::User(name) };
-    let identity = directory.state.certify_client(name, subject)?;
+    let identity = directory.state.certify_client(subject)?;
     directory.save()?;
 
+    write(directory, name, &identity, password)
+}
+
+fn write(
+    directory: &Directory,
+    name: &str,
+    identity: &Identity,
+    password: Option<&str>,
+) -> Result<()> {
     let folder = directory.client_folder(name);
-    let staged = folder.with_file_name(".setup");
+    let staged = folder.with_file_name(STAGED);
     files::create_directory(folder.parent().expect("it was joined"), 0o700)?;
     files::remove(&staged)?;
     files::create_directory(&staged, 0o700)?;

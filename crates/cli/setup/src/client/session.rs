@@ -1,4 +1,4 @@
-//! Runs commands of `metastorectl` as root.
+//! Runs commands of `metastorectl` with the certificate of a client.
 
 use std::time::{Duration, Instant};
 
@@ -12,18 +12,18 @@ use crate::program;
 const READY_WAIT_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-pub(crate) struct Session {
+pub(super) struct Session {
     options: Vec<String>,
 }
 
 impl Session {
-    pub(crate) fn new(directory: &Directory) -> Session {
-        Session { options: folder::options(directory, &directory.client_folder(ROOT)) }
+    pub(super) fn new(directory: &Directory, client: &str) -> Session {
+        Session { options: folder::options(directory, &directory.client_folder(client)) }
     }
 
-    /// Whether any member responds, even without a quorum.
-    pub(crate) fn has_member(&self) -> bool {
-        self.ask(&["get", "--consistency=s", "--keys-only", "a"]).is_ok()
+    /// Fails unless a member accepts the certificate, whatever rights the client has.
+    pub(super) fn check_certificate(&self) -> Result<()> {
+        unless(self.ask(&["get", "--consistency=s", "--keys-only", "a"]), OF_A_MEMBER).map(drop)
     }
 
     /// Waits until the cluster serves.
@@ -82,6 +82,7 @@ impl Session {
     }
 }
 
+const OF_A_MEMBER: &str = "etcdserver: ";
 const MISSING: &str = "name not found";
 const EXISTING: &str = "name already exists";
 

@@ -6,13 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 
 use super::Target;
-use super::settings::{self, KEY_FILE, PKI, REVOKED_FILE, SETTINGS_FILE};
+use super::settings::{self, KEY_FILE, PKI, SETTINGS_FILE};
 use crate::address::{self, PEER_PORT};
-use crate::files;
 use crate::member_file::MemberFile;
-
-/// It begins the first line of that file. PEM allows text before its blocks.
-const GENERATION: &str = "Generation of the member file: ";
+use crate::{files, keys};
 
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 
@@ -56,7 +53,6 @@ impl Installed {
             "this machine has the member {name} at {url}: install its own file"
         );
         check_authorities(target, true)?;
-        check_generation(target)?;
 
         let list = address::initial_cluster(&file.members);
         Ok(Some(Installed {
@@ -66,24 +62,6 @@ impl Installed {
             warnings,
         }))
     }
-}
-
-/// The text of [`REVOKED_FILE`].
-pub(super) fn with_generation(file: &MemberFile) -> String {
-    format!("{GENERATION}{}\n{}", file.generation, file.revoked)
-}
-
-/// An older file would make revoked certificates valid again.
-fn check_generation(target: &Target) -> Result<()> {
-    let text = files::read(&target.directory.join(PKI).join(REVOKED_FILE))?.unwrap_or_default();
-    let line = text.lines().next().and_then(|line| line.strip_prefix(GENERATION));
-    let installed: u64 = line.and_then(|number| number.parse().ok()).unwrap_or(0);
-
-    ensure!(
-        target.file.generation >= installed,
-        "this file is older than the installed one: take it from the newest cluster directory"
-    );
-    Ok(())
 }
 
 fn check_empty(data_dir: &Path) -> Result<()> {
@@ -96,17 +74,23 @@ fn check_empty(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns a warning if the cluster directory could not restore the member's next backups.
+/// Returns a warning if the cluster directory could not restore the member's next backups, or if
+/// the member does not use its newest key.
 fn check_keys(target: &Target) -> Result<String> {
     let path = target.directory.join(KEY_FILE);
     let Some(text) = files::read(&path)? else { return Ok(String::new()) };
 
-    let is_known =
-        |key: &str| target.file.encryption_keys.lines().any(|it| it.eq_ignore_ascii_case(key));
+    let offered = &target.file.encryption_keys;
+    let has_newest = offered.lines().next().is_some_and(|key| keys::contains(&text, key));
     let remedy =
         "add its keys to data.key in the cluster directory, and repeat `metastore setup cluster`";
-    match text.split_whitespace().position(is_known) {
-        Some(0) => Ok(String::new()),
+    match text.split_whitespace().position(|key| keys::contains(offered, key)) {
+        Some(0) if has_newest => Ok(String::new()),
+        Some(0) => Ok(format!(
+            "Warning: the member keeps its encryption key. To use the newer one of the cluster \
+             directory, add it to {}: docs/security.md#encryption\n",
+            path.display()
+        )),
         Some(_) => Ok(format!("Warning: {} has a newer key: {remedy}.\n", path.display())),
         None => bail!("{} has another encryption key: {remedy}", path.display()),
     }
