@@ -85,6 +85,12 @@ fn every_command_can_be_killed_and_repeated() {
 }
 
 #[test]
+fn copies_of_a_released_cluster_directory_take_no_revocation_back() {
+    let Some(()) = has_namespaces() else { return };
+    play_on("without-systemd", "copies.sh", Command::new("bash"));
+}
+
+#[test]
 fn names_ipv6_and_a_cluster_of_one_work_without_systemd() {
     let Some(()) = has_namespaces() else { return };
     play_on("without-systemd", "addresses.sh", Command::new("bash"));
