@@ -98,7 +98,7 @@ metrics! {
         pub certificate_notice: IntGauge = gauge("metastore_certificate_warning_seconds",
             "The value of --cert-expiry-warning."),
         pub tls_reload_failed: IntGaugeVec = gauges("metastore_tls_reload_failed", &["flag"],
-            "Whether the TLS files of a flag have changed and cannot be loaded. A restart would need them."),
+            "Whether the TLS files of a flag cannot be loaded, or other members would reject them. A restart would need them."),
         backups: IntCounterVec = with(backups),
         backup_times: IntGaugeVec = gauges("metastore_backup_last_success_timestamp_seconds", &["kind"],
             "When this member has written its last backup."),
