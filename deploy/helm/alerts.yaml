@@ -191,15 +191,19 @@ groups:
           runbook_url: docs/operations/backup.md#the-store
 
       - alert: MetaStoreBackupsStopped
-        # A writer with release 0.3.0 or an earlier one reports only the age of the backups.
+        # A writer with release 0.3.0 or an earlier one reports only the age of the backups, and one with 0.4.0 no id of its store.
+        # The second part finds members that have the same address, but not the same store.
         expr: >
-          max by (job, store) (metastore_backup_writer{job="metastore"}) == 0
-          unless on (job) (metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"}
-            unless on (job, instance) metastore_backup_writer{job="metastore"})
+          (max by (job, store) (metastore_backup_writer{job="metastore"}) == 0
+            unless on (job) (metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"}
+              unless on (job, instance) metastore_backup_writer{job="metastore"}))
+          or min by (job, store) (
+            max by (job, store, store_id) (metastore_backup_writer{job="metastore", store_id!=""}) == 0
+            unless on (job, store) metastore_backup_writer{job="metastore", store_id=""} == 1)
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "no member writes backups to the store {{ $labels.store }}: the leader lacks it"
+          summary: "{{ with $labels.store }}no member writes backups to the store {{ . }}: the leader lacks it{{ else }}a member misspells backup-store{{ end }}"
           runbook_url: docs/operations/backup.md#the-store
 
       - alert: MetaStoreKeyspaceBackupOld
@@ -266,5 +270,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot load the changed files of --{{ $labels.flag }}, and would fail to start again"
+          summary: "{{ $labels.instance }} cannot use the files of --{{ $labels.flag }}, and would not return after a restart"
           runbook_url: docs/security.md#replace-certificates

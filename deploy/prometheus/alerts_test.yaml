@@ -330,6 +330,31 @@ tests:
       - { alertname: MetaStoreBackupsStopped, eval_time: 29m, exp_alerts: *stopped }
       - { alertname: MetaStoreBackupsStopped, eval_time: 50m, exp_alerts: [] }
 
+  - name: two members find different stores at one address, then the same, and then one of 0.4.0 leads
+    interval: 1m
+    input_series:
+      - { series: 'metastore_backup_writer{job="metastore", instance="m1", store="a", store_id="1"}', values: "1x30 0x30" }
+      - { series: 'metastore_backup_writer{job="metastore", instance="m2", store="a", store_id="2"}', values: "0x15 stale" }
+      - { series: 'metastore_backup_writer{job="metastore", instance="m2", store="a", store_id="1"}', values: "_x16 0x45" }
+      - { series: 'metastore_backup_writer{job="metastore", instance="m3", store="a"}', values: "0x30 1x30" }
+    alert_rule_test:
+      - { alertname: MetaStoreBackupsStopped, eval_time: 11m, exp_alerts: *stopped }
+      - { alertname: MetaStoreBackupsStopped, eval_time: 29m, exp_alerts: [] }
+      - { alertname: MetaStoreBackupsStopped, eval_time: 50m, exp_alerts: [] }
+
+  - name: the only member misspells its store
+    interval: 1m
+    input_series:
+      - { series: 'metastore_backup_writer{job="metastore", instance="m1"}', values: "0x15" }
+    alert_rule_test:
+      - alertname: MetaStoreBackupsStopped
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: metastore }
+            exp_annotations:
+              summary: "a member misspells backup-store"
+              runbook_url: docs/operations/backup.md#the-store
+
   - name: three clients of m1 read too slowly all the time, one of m2 for a while
     interval: 1m
     input_series:
@@ -511,6 +536,6 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: metastore, instance: m1, flag: cert-file }
             exp_annotations:
-              summary: "m1 cannot load the changed files of --cert-file, and would fail to start again"
+              summary: "m1 cannot use the files of --cert-file, and would not return after a restart"
               runbook_url: docs/security.md#replace-certificates
       - { alertname: MetaStoreTlsReloadFailed, eval_time: 8m, exp_alerts: [] }

@@ -12,7 +12,8 @@
 //! time, and while it has room. If that was not enough, a new full backup begins a new history.
 //!
 //! What another member has written is read back before it is continued: it may be damaged, or belong to another history
-//! of the cluster (`comparison`). Each history has a branch of its own (`branch`).
+//! of the cluster (`comparison`). Each history has a branch of its own (`branch`). A member that takes over reads all that a restore
+//! would need, and writes a full backup if that fails (`chain`).
 //!
 //! Backups are encrypted if the data directory is, with the same keys of the operator. A new key makes a full backup due.
 //!
@@ -25,6 +26,7 @@ mod address;
 mod age;
 mod archivers;
 mod branch;
+mod chain;
 mod comparison;
 mod download;
 mod fulls;
@@ -39,6 +41,7 @@ mod proxy;
 mod retry;
 pub mod store;
 mod upload;
+mod writer_metric;
 
 /// How often the member checks whether a backup is due.
 pub(crate) const BACKUP_POLL: Duration = Duration::from_secs(1);
@@ -76,6 +79,7 @@ use history::UnsavedHistory;
 use increments::{INCREMENT_BYTES_MAX, IncrementSchedule};
 use label::KeyspaceLabel;
 use store::{BackupFolder, BackupStore};
+pub use writer_metric::report_misspelled_store;
 
 /// Writes the backups of one keyspace.
 struct Archiver {

@@ -28,6 +28,7 @@ pub fn run_process(program: Program, loaded: &Loaded) -> ExitCode {
         }
     };
     log_lines::starting(loaded);
+    backup::archive::report_misspelled_store(loaded);
     let begun = Instant::now();
     let end = run_with_signals(loaded).unwrap_or_else(End::Failed);
     conclude(&loaded.config, &end);

@@ -1,6 +1,6 @@
 //! The archivers of all keyspaces, which begin and end with the catalog.
 //!
-//! One full backup and a bounded number of increments are written at a time, and four timers serve
+//! One full backup and a bounded number of increments are written at a time, and five timers serve
 //! any number of keyspaces. The turn of an idle keyspace reads a few values in memory.
 
 use std::cell::RefCell;
@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::{StreamExt as _, stream};
 use state::KeyspaceId;
@@ -16,6 +17,7 @@ use telemetry::metrics::METRICS;
 use telemetry::metrics::backup_times::BackupTime;
 
 use super::store::BackupStore;
+use super::writer_metric::WriterMetric;
 use super::{Archiver, BACKUP_POLL, now_ms};
 
 /// An increment takes three requests. At 100 ms each, 500 tenants are saved in five seconds.
@@ -27,12 +29,14 @@ pub(super) struct Archivers {
     tenants: RefCell<BTreeMap<KeyspaceId, Rc<Archiver>>>,
     /// Each of its serving tenants has got an archiver.
     catalog: RefCell<Arc<Catalog>>,
+    writer_metric: WriterMetric,
 }
 
 impl Archivers {
     pub(super) fn new(default: Archiver, store: BackupStore) -> Archivers {
         let (tenants, catalog) = Default::default();
-        Archivers { store, default: Rc::new(default), tenants, catalog }
+        let writer_metric = WriterMetric::new(&default.settings.store);
+        Archivers { store, default: Rc::new(default), tenants, catalog, writer_metric }
     }
 
     /// Writes backups until the member stops.
@@ -41,7 +45,8 @@ impl Archivers {
             self.write_fulls(),
             self.write_increments(),
             self.limit_delays(),
-            self.publish_ages()
+            self.publish_ages(),
+            self.writer_metric.follow_id(&self.store)
         );
     }
 
@@ -72,13 +77,8 @@ impl Archivers {
 
     /// Continues while a store does not respond.
     async fn publish_ages(&self) {
-        // The address may say more than a reader of the metrics should know.
-        let address = self.default.settings.store.trim_end_matches('/');
-        let store = format!("{:08x}", crc32c::crc32c(address.as_bytes()));
-        let is_writer = METRICS.backup_writer.with_label_values(&[&store]);
-
         loop {
-            is_writer.set(self.default.is_writer().into());
+            self.writer_metric.publish(self.default.is_writer());
             tokio::time::sleep(BACKUP_POLL).await;
             METRICS.keyspace_backups.set(self.backup_times(now_ms()));
         }
@@ -86,9 +86,8 @@ impl Archivers {
 
     /// The most overdue keyspace first, and those that are on schedule by their ids. It also counts those in trouble, for the metrics.
     pub(super) fn backup_times(&self, now_ms: u64) -> Vec<BackupTime> {
-        let tenants = self.tenant_ids().into_iter().filter_map(|id| self.tenant(id));
-        let archivers = [Rc::clone(&self.default)].into_iter().chain(tenants);
-        let mut ages: Vec<_> = archivers
+        let mut ages: Vec<_> = self
+            .all()
             .filter_map(|archiver| Some((archiver.measure_age(now_ms)?, archiver)))
             .collect();
         ages.sort_by_key(|(age, _)| Reverse(age.delay));
@@ -107,13 +106,27 @@ impl Archivers {
             // The store may have been emptied, which an idle tenant would never notice.
             self.tenants.borrow().values().for_each(|tenant| tenant.fulls.forget());
         }
+        let mut begun = Instant::now();
         for id in self.tenant_ids() {
+            if begun.elapsed() >= BACKUP_POLL {
+                self.write_missing_fulls().await;
+                begun = Instant::now();
+            }
+
             if let Some(tenant) = self.tenant(id) {
                 tenant.poll_full().await;
             }
         }
         if self.default.settings.increment_interval.is_none() {
             self.tenants.borrow_mut().retain(|_, tenant| !tenant.is_deleted());
+        }
+    }
+
+    /// The checks after a takeover can take long. A keyspace whose increments wait for a full backup
+    /// must not wait for all of them.
+    async fn write_missing_fulls(&self) {
+        for archiver in self.all().filter(|archiver| archiver.needs_full_backup()) {
+            archiver.poll_full().await;
         }
     }
 
@@ -131,6 +144,12 @@ impl Archivers {
             }
         };
         stream::iter(self.tenant_ids()).for_each_concurrent(INCREMENTS_IN_FLIGHT, poll).await;
+    }
+
+    /// The archiver of `default`, and then those of the tenants.
+    fn all(&self) -> impl Iterator<Item = Rc<Archiver>> {
+        let tenants = self.tenant_ids().into_iter().filter_map(|id| self.tenant(id));
+        [Rc::clone(&self.default)].into_iter().chain(tenants)
     }
 
     fn tenant(&self, id: KeyspaceId) -> Option<Rc<Archiver>> {

@@ -1,23 +1,26 @@
 //! Writes the full backups, and deletes those that are no longer kept.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admission::holds::Held;
 use anyhow::{Result, bail, ensure};
 use config::BackupSettings;
+use state::Term;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use state::{Revision, Term};
-use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
+use storage::archive::{BackupName, Branch, Retention};
 use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
 
-use super::store::{Beginning, Stored};
+use super::store::{Condition, Stored};
 use super::{Archiver, Position, history, now_ms};
+
+/// Deletions that fail before the rest is left to the next full backup. A locked bucket may reject
+/// thousands, and one object that is held must not keep all others.
+const FAILED_DELETIONS_MAX: usize = 10;
 
 /// Decides when the next full backup of a keyspace is due.
 #[derive(Default)]
@@ -95,7 +98,7 @@ impl Archiver {
             Err(error) => {
                 tracing::warn!(
                     keyspace = self.tenant_name(),
-                    "failed to write a full backup or to delete old ones: {}",
+                    "failed to write a full backup: {}",
                     conventions::read_only::with_hint(&error)
                 );
                 METRICS.backup("full", false);
@@ -119,6 +122,8 @@ impl Archiver {
     /// Returns the time of the newest full backup.
     pub(super) async fn write_full_if_due(&self) -> Result<u64> {
         let branch = self.own_branch().await?;
+        // An increment that is written from now on may be missing in the list.
+        let in_increments = self.increments.saved_revision();
         let backups = branch.select(&self.folder.list().await?);
         self.check_unchecked(&backups).await?;
         self.age.note_listed(&backups);
@@ -128,11 +133,11 @@ impl Archiver {
         // An idle tenant keeps its old backup, which is checked once in each interval.
         let position = self.position();
         let is_idle = self.label.is_some() && self.fulls.has_saved(position);
-        let idle_at = is_idle.then_some(position.revision);
+        let saved = is_idle.then_some(position.revision).max(in_increments);
 
         let last_ms = match last_ms.or(is_idle.then(now_ms)) {
             Some(last_ms)
-                if !self.needs_full_backup() && self.would_restore(&backups, idle_at).await? =>
+                if !self.needs_full_backup() && self.would_restore(&backups, saved).await? =>
             {
                 last_ms
             }
@@ -144,7 +149,7 @@ impl Archiver {
                     tracing::warn!(
                         keyspace = self.tenant_name(),
                         backup = %newest,
-                        "the last backup needs another key or a newer release: a full one follows"
+                        "the last backup is unusable, or needs another key or a newer release: a full one follows"
                     );
                 }
                 // Increments continue the last one, and not this backup, which lacks what is compacted by now.
@@ -156,7 +161,15 @@ impl Archiver {
                 written.time_ms
             }
         };
-        self.delete_expired(branch).await?;
+
+        // The backups restore all the same, and a locked bucket rejects deletions on purpose.
+        if let Err(error) = self.delete_expired(branch).await {
+            tracing::warn!(
+                keyspace = self.tenant_name(),
+                "failed to delete old backups: {}",
+                conventions::read_only::with_hint(&error)
+            );
+        }
         Ok(last_ms)
     }
 
@@ -170,52 +183,6 @@ impl Archiver {
 
         self.fulls.unchecked.set(None);
         Ok(())
-    }
-
-    /// Whether the newest key alone restores the newest state, as far as the names and the
-    /// beginnings of the backups show. Anything may have happened to the store or the key while
-    /// this member was stopped, or while another one wrote the backups.
-    async fn would_restore(
-        &self,
-        backups: &[BackupName],
-        idle_at: Option<Revision>,
-    ) -> Result<bool> {
-        let keyspace = self.tenant_name();
-        let plan = Plan::new(backups, Moment::Newest).ok();
-        let Some(plan) = plan.filter(|plan| Some(plan.revision) >= idle_at) else {
-            tracing::warn!(keyspace, "a backup is missing in the store: a full one follows");
-            return Ok(false);
-        };
-
-        let key = self.newest_key();
-        // Those in between are younger than the first, and have the key of one of the two.
-        for name in plan.history.first().into_iter().chain([&plan.tables]) {
-            match self.folder.read_beginning(name, key.as_ref()).await? {
-                Beginning::Sound => continue,
-                Beginning::Unreadable => tracing::info!(
-                    keyspace,
-                    "the newest key cannot read the last backups, or the store has archived them: \
-                     a full one follows"
-                ),
-                Beginning::Damaged | Beginning::Missing => tracing::warn!(
-                    keyspace,
-                    backup = %name,
-                    "a backup is damaged or missing: a full one follows"
-                ),
-            }
-            return Ok(false);
-        }
-
-        // Nothing else would ever replace the backups of an idle tenant, so they are read whole.
-        let needed: BTreeSet<_> = plan.history.iter().chain([&plan.tables]).collect();
-        for name in needed.into_iter().filter(|_| idle_at.is_some()) {
-            if self.folder.inspect(name, key.as_ref()).await?.is_none() {
-                tracing::warn!(keyspace, backup = %name, "a backup is damaged: a full one follows");
-                return Ok(false);
-            }
-        }
-
-        Ok(self.label.is_none() || self.folder.label().await?.is_some())
     }
 
     async fn write_full(&self, branch: Branch) -> Result<BackupName> {
@@ -263,12 +230,17 @@ impl Archiver {
         let BackupSettings { fulls_max, age_max, interval, .. } = self.settings;
         let expired = Retention { fulls_max, age_max, interval }.expired(&backups, now_ms());
         let (mut deleted, mut kept) = (0, 0);
+        let mut failures = Vec::new();
         for name in &expired {
             // It may be the only copy of an earlier cluster with the same id.
             if self.is_unreadable(name).await {
                 kept += 1;
+            } else if let Err(error) = self.folder.delete(name).await {
+                failures.push(error);
+                if failures.len() == FAILED_DELETIONS_MAX {
+                    break;
+                }
             } else {
-                self.folder.delete(name).await?;
                 deleted += 1;
             }
         }
@@ -282,7 +254,8 @@ impl Archiver {
                 "old backups cannot be read, or need another key or a newer release: delete them by hand"
             );
         }
-        self.folder.delete_abandoned()
+        self.folder.delete_abandoned()?;
+        failures.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// An answer that lasts is remembered: after a change of the key, there are thousands of such backups.
@@ -291,10 +264,10 @@ impl Archiver {
             return true;
         }
         let read = self.folder.read_beginning(name, self.master_keys().as_ref()).await;
-        if matches!(read, Ok(Beginning::Unreadable)) {
+        if matches!(read, Ok(Condition::Unreadable)) {
             self.unreadable.borrow_mut().insert(*name);
         }
-        matches!(read, Ok(Beginning::Unreadable) | Err(_))
+        matches!(read, Ok(Condition::Unreadable) | Err(_))
     }
 
     /// The present state, with a hold on what follows it. The hold must exist before the long write: meanwhile, a compaction can

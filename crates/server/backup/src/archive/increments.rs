@@ -39,6 +39,11 @@ impl IncrementSchedule {
         self.is_failing.get()
     }
 
+    /// The store must be able to restore at least this.
+    pub(super) fn saved_revision(&self) -> Option<Revision> {
+        self.saved.get().map(|saved| saved.position.revision)
+    }
+
     pub(super) fn has_saved(&self, position: Position) -> bool {
         self.saved.get().is_some_and(|saved| saved.position == position)
     }

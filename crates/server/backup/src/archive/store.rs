@@ -8,6 +8,8 @@
 //! Endpoint, region and keys of S3 come from the variables of AWS (`AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID` …), or
 //! from the machine. A backup appears under its name when it is whole.
 
+mod id;
+
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -80,15 +82,16 @@ pub struct BackupFolder {
 #[derive(Debug)]
 pub(super) enum Stored {
     Whole(Checked),
-    /// It needs another key or a newer release, or the store has archived it.
+    /// It needs another key or a newer release, or the store has archived it, or keeps it although
+    /// it is damaged.
     Unreadable,
 }
 
-/// What the beginning of a backup shows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Beginning {
-    Sound,
-    /// See [`Stored::Unreadable`].
+/// What the bytes of a backup show that were read.
+#[derive(Debug)]
+pub(super) enum Condition {
+    Sound(Checked),
+    /// It needs another key or a newer release, or the store has archived it.
     Unreadable,
     Damaged,
     Missing,
@@ -281,7 +284,7 @@ impl BackupFolder {
         Ok(if names.is_empty() { branch.select(&self.list().await?) } else { names })
     }
 
-    async fn list_after(&self, least: Revision) -> Result<Vec<BackupName>> {
+    pub(crate) async fn list_after(&self, least: Revision) -> Result<Vec<BackupName>> {
         let files = self.store.list(&self.path(), &BackupName::before(least)).await?.files;
         Ok(files.keys().filter_map(|name| BackupName::parse(name)).collect())
     }
@@ -303,7 +306,12 @@ impl BackupFolder {
         Ok(labels.filter(|label| label.directory() == self.cluster).collect())
     }
 
+    /// Leaves an existing label as it is, because a locked bucket lets nobody replace an object.
     pub(super) async fn write_label(&self, label: &KeyspaceLabel) -> Result<()> {
+        if self.labels().await?.contains(label) {
+            return Ok(());
+        }
+
         let uploader = &self.store.access()?.uploader;
         let put = async |path: &ObjectPath| uploader.put(path, PutPayload::new()).await;
         self.write_private(&label.to_string(), put).await
@@ -340,7 +348,9 @@ impl BackupFolder {
         self.write_private(&name.to_string(), upload).await?;
 
         // It was written by this release and with this key, so every complaint means damage.
-        self.check_for(|_| true, name, master).await.map(drop)
+        let stored = self.check_for(|_| true, name, master).await?;
+        ensure!(matches!(stored, Stored::Whole(_)), "{} was damaged", self.path_of(name));
+        Ok(())
     }
 
     /// Reads a backup. If it is damaged, it is deleted, so that none continues it. One of a newer release is not damaged.
@@ -390,7 +400,10 @@ impl BackupFolder {
             return Err(reason)
                 .with_context(|| format!("{path} was damaged on its way from the store"));
         }
-        self.delete(name).await?;
+        if let Err(error) = self.delete(name).await {
+            tracing::warn!("{path} is damaged ({reason}), and stays in the store: {error:#}");
+            return Ok(Stored::Unreadable);
+        }
         Err(reason).with_context(|| format!("{path} was damaged, and is deleted"))
     }
 
@@ -428,18 +441,40 @@ impl BackupFolder {
         &self,
         name: &BackupName,
         master: Option<&MasterKeys>,
-    ) -> Result<Beginning> {
+    ) -> Result<Condition> {
+        self.examine(name, master, BACKUP_HEADING_BYTES).await
+    }
+
+    /// The same for all of a backup.
+    pub(super) async fn read_whole(
+        &self,
+        name: &BackupName,
+        master: Option<&MasterKeys>,
+    ) -> Result<Condition> {
+        match self.examine(name, master, u64::MAX).await? {
+            // Perhaps only its way from the store was.
+            Condition::Damaged => self.examine(name, master, u64::MAX).await,
+            condition => Ok(condition),
+        }
+    }
+
+    async fn examine(
+        &self,
+        name: &BackupName,
+        master: Option<&MasterKeys>,
+        bytes_max: u64,
+    ) -> Result<Condition> {
         let path = self.path_of(name);
         let is_missing = |error: &anyhow::Error| {
             matches!(error.downcast_ref(), Some(object_store::Error::NotFound { .. }))
         };
 
-        match self.read(&path, master, None, BACKUP_HEADING_BYTES).await {
-            Ok(Ok(_)) => Ok(Beginning::Sound),
-            Ok(Err(bad)) if is_unreadable(&bad) => Ok(Beginning::Unreadable),
-            Ok(Err(_)) => Ok(Beginning::Damaged),
-            Err(error) if is_archived(&error) => Ok(Beginning::Unreadable),
-            Err(error) if is_missing(&error) => Ok(Beginning::Missing),
+        match self.read(&path, master, None, bytes_max).await {
+            Ok(Ok(checked)) => Ok(Condition::Sound(checked)),
+            Ok(Err(bad)) if is_unreadable(&bad) => Ok(Condition::Unreadable),
+            Ok(Err(_)) => Ok(Condition::Damaged),
+            Err(error) if is_archived(&error) => Ok(Condition::Unreadable),
+            Err(error) if is_missing(&error) => Ok(Condition::Missing),
             Err(error) => Err(error).with_context(|| format!("read {path}")),
         }
     }

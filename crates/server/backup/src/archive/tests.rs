@@ -1,5 +1,6 @@
 //! Backups of a real member.
 
+mod chains;
 mod histories;
 mod tenants;
 

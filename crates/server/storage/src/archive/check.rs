@@ -3,6 +3,7 @@
 use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use etcd_files::digest::DIGEST_BYTES;
+use state::Revision;
 use state::checkpoint::{CheckpointError, CheckpointReader};
 use state::engine::{EngineBatch, Write};
 use state::mvcc::record::Record;
@@ -33,6 +34,7 @@ enum Stored {
 /// What a whole backup says about its history.
 #[derive(Clone, Debug, Default)]
 pub struct Checked {
+    pub revision: Revision,
     /// Its newest change; `None` if it has none.
     pub newest: Option<Record>,
     pub origin: Option<Origin>,
@@ -172,12 +174,13 @@ impl ContentCheck {
 
     fn finish(mut self) -> Result<Checked, BadBackup> {
         let mut last = EngineBatch::default();
-        std::mem::take(&mut self.reader).finish(&mut last)?;
+        let header = std::mem::take(&mut self.reader).finish(&mut last)?.header;
         self.note(last);
         if self.sum.finish().as_ref() != self.digest.as_slice() {
             return Err(BadBackup::Digest);
         }
         Ok(Checked {
+            revision: header.revision,
             newest: self.newest,
             origin: Origin::from_rows(&self.applied_row, &self.terms_row),
         })

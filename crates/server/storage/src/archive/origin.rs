@@ -46,6 +46,11 @@ impl Origin {
         index <= self.entry.index && self.terms.id_at(index) == earlier.terms.id_at(index)
     }
 
+    /// Whether each of the two has entries that the other lacks. A restore cannot join them.
+    pub fn has_diverged_from(&self, other: &Origin) -> bool {
+        !self.continues(other) && !other.continues(self)
+    }
+
     /// Whether this history was recovered from that of `earlier`, which may have further entries that the recovery has lost.
     pub fn is_recovered_from(&self, earlier: &Origin) -> bool {
         self.terms.end_of_lineage(earlier.entry.term).is_some_and(|end| {

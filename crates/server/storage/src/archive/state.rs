@@ -168,7 +168,7 @@ impl Pieces {
 /// Two clusters with the same id can continue one backup at the same moment, before either notices the other.
 fn have_diverged(one: &dyn EngineView, other: &dyn EngineView) -> Result<bool, EngineError> {
     let origins = Origin::read(one)?.zip(Origin::read(other)?);
-    Ok(origins.is_some_and(|(one, other)| !one.continues(&other) && !other.continues(&one)))
+    Ok(origins.is_some_and(|(one, other)| one.has_diverged_from(&other)))
 }
 
 /// A lease that keys of the history are attached to, unless the tables have it.

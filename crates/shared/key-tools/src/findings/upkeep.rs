@@ -1,17 +1,17 @@
 //! Backups, certificates, files, and settings that will fail later.
 
+mod stores;
+
 use std::time::Duration;
 
 use metastore_proto::metastore::v1::{MemberSetup, MemberUpkeep};
 
-use super::members::{Member, Members};
+use super::members::Members;
 use super::{Found, Kind, Report, Survey};
 use crate::metrics::{Metrics, label};
 
 /// The share of the limit on open files above which few are left.
 const FILES_SHARE: f64 = 0.8;
-
-const BACKUP_WRITER: &str = "metastore_backup_writer";
 
 const BAD_BACKUPS: &str =
     "Its log names the keyspaces and the cause: docs/operations/backup.md#the-store";
@@ -49,57 +49,7 @@ pub(super) fn find(survey: &Survey, members: &Members<'_>, found: &mut Found) {
         }
     }
 
-    find_unused_stores(survey, members, found);
-}
-
-/// What a member says about its `--backup-store`.
-struct StoreUse<'a> {
-    has_store: bool,
-    /// Its hash. Only the metrics tell it.
-    store: Option<&'a str>,
-    is_writer: bool,
-}
-
-impl<'a> StoreUse<'a> {
-    /// `None` if nothing is known.
-    fn of(member: &Member<'a>) -> Option<StoreUse<'a>> {
-        let metrics = member.report.map(|report| &report.metrics);
-        if let Some((labels, value)) = metrics.and_then(|it| it.series(BACKUP_WRITER).next()) {
-            let store = label(labels, "store");
-            return Some(StoreUse { has_store: true, store, is_writer: value > 0.0 });
-        }
-
-        let upkeep = member.progress?.upkeep.as_ref()?;
-        let is_writer = upkeep.backup_age_seconds.is_some();
-        Some(StoreUse { has_store: upkeep.has_backup_store, store: None, is_writer })
-    }
-
-    fn may_share_store(&self, other: &StoreUse<'_>) -> bool {
-        self.has_store && self.store.zip(other.store).is_none_or(|(own, other)| own == other)
-    }
-}
-
-/// Finds the members to whose store nobody writes.
-fn find_unused_stores(survey: &Survey, members: &Members<'_>, found: &mut Found) {
-    let statuses = survey.endpoints.iter().filter_map(|it| it.status.as_ref());
-    let Some(leader) = statuses.map(|status| status.leader).find(|id| *id != 0) else { return };
-    let uses: Vec<_> = members.all.iter().filter_map(|it| Some((it, StoreUse::of(it)?))).collect();
-    if uses.iter().all(|(member, _)| member.id != leader) {
-        return;
-    }
-
-    // A new leader takes a moment to say that it writes.
-    let writers = || uses.iter().filter(|(member, it)| it.is_writer || member.id == leader);
-    for (member, own) in uses.iter().filter(|(_, it)| it.has_store) {
-        if !writers().any(|(_, writer)| writer.may_share_store(own)) {
-            let (name, leader) = (&member.name, members.name(leader));
-            found.add(
-                Kind::Backups,
-                format_args!("No backups reach the store of {name}: the leader {leader} lacks it"),
-                "Give all members the same `backup-store`: docs/operations/backup.md#the-store",
-            );
-        }
-    }
+    stores::find(survey, members, found);
 }
 
 fn find_files(Report { name, metrics, baseline, .. }: &Report, found: &mut Found) {
@@ -186,12 +136,16 @@ fn find_in_setup(name: &str, setup: &MemberSetup, found: &mut Found) {
 
 fn add_failed_reload(name: &str, flag: &str, found: &mut Found) {
     let or_key = if flag.ends_with("cert-file") { " or its key" } else { "" };
+    let or_rejected = match flag.starts_with("peer-") && flag.ends_with("cert-file") {
+        true => ", or the other members would reject that certificate",
+        false => "",
+    };
 
     found.add(
         Kind::TlsReload,
-        format_args!("{name} cannot load its changed TLS files: --{flag}{or_key}"),
-        "It uses the former ones, and would fail to start again. Correct the files or their \
-         permissions; its log has the error: docs/security.md#replace-certificates",
+        format_args!("{name} cannot load its changed TLS files: --{flag}{or_key}{or_rejected}"),
+        "It would not return after a restart. Correct the files or their permissions; its log has \
+         the error: docs/security.md#replace-certificates",
     );
 }
 

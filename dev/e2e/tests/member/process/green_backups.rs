@@ -3,8 +3,11 @@
 
 mod scene;
 
-use testkit::Setup;
+use testkit::ports::free_ports;
+use testkit::programs::{bare, metastore};
+use testkit::{Setup, http1, metrics};
 
+use super::member::await_ready;
 use super::s3::{Fault, S3};
 use scene::{STORE, Scene, TENANT};
 
@@ -51,6 +54,7 @@ rows! {
     a_leader_without_a_store: Complains(|| Scene::led_by_member_with("--backup-store="));
     a_leader_with_another_store:
         Complains(|| Scene::led_by_member_with("--backup-store=s3://bucket/other"));
+    a_store_that_is_not_shared: Complains(with_unshared_store);
     expired_credentials: Complains(|| Scene::saved(OFTEN).with(Fault::ExpiredToken));
     a_read_only_bucket: Complains(|| Scene::saved(OFTEN).with(Fault::Full));
     a_missing_bucket: Complains(|| Scene::saved(OFTEN).with(Fault::NoBucket));
@@ -62,7 +66,11 @@ rows! {
         Restores(|| Scene::start(|setup| setup.envs([("AWS_ACCESS_KEY_ID", "tester\n")])).written());
     foreign_objects: Restores(with_foreign_objects);
     a_slow_uplink: Restores(with_slow_uplink);
-    a_deleted_increment: Restores(without_increment);
+    a_deleted_increment: Restores(|| with_bad_increment(|s3, key| s3.set_object(key, None)));
+    an_emptied_increment: Restores(|| with_bad_increment(|s3, key| s3.set_object(key, Some(""))));
+    an_archived_increment: Restores(|| with_bad_increment(S3::archive));
+    a_locked_bucket: Restores(with_locked_bucket);
+    a_damaged_last_increment_in_a_locked_bucket: Restores(with_locked_damage);
     a_different_key: Restores(with_different_key);
     an_archived_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(S3::archive));
     a_deleted_backup_of_an_idle_tenant: Restores(|| with_idle_tenant(|s3, key| s3.set_object(key, None)));
@@ -112,11 +120,42 @@ fn with_slow_uplink() -> Scene {
     scene.with(Fault::SlowUplink).restarted(&flags)
 }
 
-fn without_increment() -> Scene {
+/// Both members have the same address, which leads the leader to another store.
+fn with_unshared_store() -> Scene {
+    let scene = Scene::led_by(|setup| setup.envs(S3::start().variables()));
+
+    scene.await_finding("finds another store at that address");
+    scene
+}
+
+/// Only full backups are written, and each of them lets the one before expire.
+fn with_locked_bucket() -> Scene {
+    let flags = ["--backup-interval=1s", "--backup-increment-interval=0s", "--backup-keep=1"];
+    let scene = Scene::start(|setup| setup.flags(flags)).with(Fault::Retention);
+    scene.ctl(&format!("keyspace create {TENANT}"), b"");
+    scene.await_whole_restore();
+
+    scene.ctl(&format!("--keyspace {TENANT} put key value"), b"");
+    scene.await_whole_restore();
+
+    e2e::until("a deletion", async || scene.log().contains("failed to delete old").then_some(()));
+    assert!(!scene.log().contains("failed to write"), "{}", scene.log());
+    scene
+}
+
+fn with_locked_damage() -> Scene {
+    let mut scene = Scene::saved(&[]).with(Fault::Retention);
+    scene.stop();
+
+    scene.s3.cut(&scene.backups_of_default().pop().expect("the last increment"));
+    scene.served().written()
+}
+
+fn with_bad_increment(strike: fn(&S3, &str)) -> Scene {
     let scene = Scene::saved(&[]);
     let backups = scene.backups_of_default();
 
-    scene.s3.set_object(&backups[backups.len() - 2], None);
+    strike(&scene.s3, &backups[backups.len() - 2]);
     scene.restarted(&[])
 }
 
@@ -189,6 +228,25 @@ fn the_increments_of_tenants_are_written_side_by_side() {
         (scene.s3.waiting_requests_max() > 4).then_some(())
     });
     scene.await_whole_restore();
+}
+
+#[test]
+fn a_member_that_misspells_its_store_reports_that_it_writes_nothing() {
+    let folder = tempfile::tempdir().expect("make a folder");
+    let [client, peer] = free_ports();
+    let file = format!(
+        "listen-client-urls: http://127.0.0.1:{client}\n\
+         advertise-client-urls: http://127.0.0.1:{client}\n\
+         listen-peer-urls: http://127.0.0.1:{peer}\n\
+         backup_store: backups\n"
+    );
+    std::fs::write(folder.path().join("config.yaml"), file).expect("write the file");
+
+    let mut command = bare(metastore(), folder.path());
+    let _running = await_ready(command.arg("--config-file=config.yaml")).expect("it starts");
+
+    let series = r#"metastore_backup_writer{store="",store_id=""}"#;
+    assert_eq!(metrics::value(&http1::get(client, "/metrics").1, series), Some(0.0));
 }
 
 #[test]

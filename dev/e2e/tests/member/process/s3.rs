@@ -45,6 +45,8 @@ pub(crate) enum Fault {
     Damage,
     /// It rejects an upload without a checksum.
     ObjectLock,
+    /// It lets nobody replace or delete an object.
+    Retention,
     /// Every download breaks off.
     BrokenDownloads,
     /// A proxy passes half of each object off as the whole.
@@ -127,8 +129,10 @@ impl S3 {
         ]
     }
 
+    /// Without the id of the store.
     pub(crate) fn keys(&self) -> Vec<String> {
-        self.content.lock().expect("nobody panics with it").objects.keys().cloned().collect()
+        let content = self.content.lock().expect("nobody panics with it");
+        content.objects.keys().filter(|key| !key.contains("/.store-")).cloned().collect()
     }
 
     /// Creates, replaces or deletes an object.
@@ -198,7 +202,9 @@ impl S3 {
                 reject(request, StatusCode::SERVICE_UNAVAILABLE).await
             }
             Some(Fault::ObjectLock) => reject(request, StatusCode::BAD_REQUEST).await,
-            Some(Fault::ExpiredToken) => reject(request, StatusCode::FORBIDDEN).await,
+            Some(Fault::ExpiredToken | Fault::Retention) => {
+                reject(request, StatusCode::FORBIDDEN).await
+            }
             Some(Fault::NoBucket) => reject(request, StatusCode::NOT_FOUND).await,
             _ => self.answer(request, fault == Some(Fault::SlowUplink)).await,
         };
@@ -287,6 +293,11 @@ impl Content {
             Fault::ObjectLock => {
                 line.starts_with("PUT") && !request.headers().contains_key("x-amz-checksum-sha256")
             }
+            Fault::Retention => {
+                let key = request.uri().path().trim_start_matches(&format!("/{BUCKET}/"));
+                [Method::PUT, Method::DELETE].contains(request.method())
+                    && self.objects.contains_key(key)
+            }
             Fault::BrokenDownloads | Fault::ShortDownloads => {
                 line.starts_with("GET") && !line.contains('?')
             }
@@ -354,7 +365,8 @@ impl Content {
         mut body: Bytes,
     ) -> Response<Full<Bytes>> {
         let key = key.to_owned();
-        if matches!(self.fault, Some(Fault::Full | Fault::Damage)) && *method == Method::PUT {
+        let is_upload = *method == Method::PUT && !body.is_empty();
+        if matches!(self.fault, Some(Fault::Full | Fault::Damage)) && is_upload {
             self.faults += 1;
             if self.fault == Some(Fault::Full) {
                 return status(StatusCode::FORBIDDEN);

@@ -32,9 +32,18 @@ pub(super) async fn take(context: &Context, endpoints: &[String]) -> Survey {
         shows_urls: true,
     };
 
+    // Only the metrics of the members show whether they really have the same store.
+    let members = survey.cluster().into_iter().flat_map(|it| &it.members);
+    let mut upkeeps = members.filter_map(|it| it.progress.as_ref()?.upkeep.as_ref());
+    let relies_on_shared_store =
+        upkeeps.any(|it| it.has_backup_store && it.backup_age_seconds.is_none());
+
     let is_known = |member: &RegionMember| {
         let progress = member.progress.as_ref();
-        progress.is_some_and(|it| it.upkeep.is_some() && it.repair_wait.is_empty())
+        let upkeep =
+            progress.filter(|it| it.repair_wait.is_empty()).and_then(|it| it.upkeep.as_ref());
+
+        upkeep.is_some() && !relies_on_shared_store
             || survey.endpoints.iter().any(|it| it.is_of(member.id, &member.client_urls))
     };
     let members = survey.cluster().into_iter().flat_map(|it| &it.members);

@@ -42,9 +42,14 @@ impl Scene {
 
     /// Two members, of which the leader has one more flag.
     pub(super) fn led_by_member_with(flag: &str) -> Scene {
+        Scene::led_by(|setup| setup.flags([flag]))
+    }
+
+    /// The same with any difference.
+    pub(super) fn led_by(adjust: impl FnOnce(Setup) -> Setup) -> Scene {
         let s3 = S3::start();
         let mut members = setup(&s3).build_cluster(2);
-        members[0].add_flag(flag);
+        members[0].setup = adjust(members[0].setup.clone());
         serve_all(&mut members).expect("they start");
 
         let scene = Scene { s3, members, restore_flag: None };
@@ -77,6 +82,10 @@ impl Scene {
         for flag in flags {
             self.members[0].add_flag(flag);
         }
+        self.served()
+    }
+
+    pub(super) fn served(mut self) -> Scene {
         self.members[0].serve();
         self
     }
@@ -171,6 +180,17 @@ impl Scene {
         }
         let before = self.samples();
         until("an alert fires", async || self.alert_fires(&before).then_some(()));
+    }
+
+    /// Asks only the leader.
+    pub(super) fn await_finding(&self, part: &str) {
+        let mut command = bare(metastorectl(), self.members[0].folder());
+        command.args(["--endpoints", &self.members[0].client_url(), "explain"]);
+
+        until(part, async || {
+            let finished = run(&mut command, b"").expect("it can be run");
+            String::from_utf8_lossy(&finished.stdout).contains(part).then_some(())
+        });
     }
 
     fn explain_complains(&self) -> bool {
