@@ -175,7 +175,8 @@ Flags of restore and import:
   --skip-hash-check               Accept a file without its SHA-256, or with a wrong one
   --skip-keyspace                 Tenants to leave out, separated by commas, for example because their backups are damaged
   --skip-existing                 Succeed without reading the backup if the directory already has a member
-  --bump-revision                 Revisions to leave out after the newest one, with --mark-compacted
+  --bump-revision                 Revisions to leave out after the newest one; for a FILE with --mark-compacted.
+                                  The default is 0 for a FILE, and 1000000000 for a STORE without --follow
   --mark-compacted                Compact everything before the new revision
   --follow                        Refuse changes until `metastorectl migrate --cutover`
 

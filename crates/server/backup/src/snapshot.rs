@@ -8,12 +8,14 @@
 //! |---|---|
 //! | [`status`], [`hash`], [`export`], [`keys`], [`restore`] | the commands |
 //! | `source`, [`opened`], `keyspaces` | find a backup, open it, and choose a keyspace in it |
+//! | `bump` | chooses how many revisions a restore skips |
 //! | `home` | reads MetaStore's `member/snap/db`, or a copy of it |
 //! | [`archived`] | reads scheduled backups, and lists them |
 //! | [`etcd_member`], `replay`, `log_request` | read etcd's database, and apply its log |
 //! | [`snapshot_file`], [`write_out`], [`progress`] | write files, results and progress |
 
 pub(crate) mod archived;
+mod bump;
 mod drill;
 pub(crate) mod etcd_member;
 pub(crate) mod export;

@@ -186,12 +186,12 @@ fn write_log(
 pub struct RevisionBump(
     /// Revisions that are left out after the newest one of the backup, so that clients which have seen newer ones never
     /// see the same revision with other data. Everything before is compacted: their watchers begin anew.
-    pub Option<std::num::NonZeroU32>,
+    pub Option<std::num::NonZeroU64>,
 );
 
 impl RevisionBump {
     fn apply(self, revision: Revision) -> Option<Revision> {
-        let amount = i64::from(self.0?.get());
+        let amount = i64::try_from(self.0?.get()).ok()?;
         Some(Revision(revision.0.checked_add(amount)?))
     }
 }

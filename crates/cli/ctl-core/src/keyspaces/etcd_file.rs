@@ -92,9 +92,13 @@ impl EtcdFile {
         Ok(EtcdFile { database, name, revisions, entries_count })
     }
 
-    /// Skips revisions after the newest one, and compacts all before.
-    pub fn bump_revision(&mut self, amount: NonZeroU32) -> Result<(), Failure> {
-        let bumped = self.revisions.newest.checked_add(amount.get().into());
+    pub fn revision(&self) -> i64 {
+        self.revisions.newest
+    }
+
+    /// Skips revisions after the newest one, or after `seen` if that is higher, and compacts all before.
+    pub fn bump_revision(&mut self, amount: NonZeroU32, seen: i64) -> Result<(), Failure> {
+        let bumped = self.revisions.newest.max(seen).checked_add(amount.get().into());
         let bumped = bumped.ok_or_else(|| Failure::arguments("--bump-revision is too large"))?;
         (self.revisions.compacted, self.revisions.bumped) = (Some(bumped), Some(bumped));
         Ok(())

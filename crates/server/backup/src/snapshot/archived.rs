@@ -10,6 +10,7 @@
 
 mod choice;
 mod contents;
+mod leads;
 pub(crate) mod list;
 mod one_history;
 mod reading;
@@ -112,6 +113,7 @@ impl Archive {
         if lacks_tenants(&*opened.view())? {
             opened.backup.view = with_tenants(opened.view(), tenants)?;
         }
+        opened.leads = leads::find(&*opened.view(), &contents, &reading)?;
         Ok(Opened { _copies: reading.into_copies(), ..opened })
     }
 

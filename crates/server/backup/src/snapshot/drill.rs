@@ -19,25 +19,26 @@ pub(super) struct RestoredKeyspace {
     as_of: Option<String>,
 }
 
-/// `default` comes first.
+/// `default` comes first. The revisions are without the last `bump_count` ones.
 pub(super) fn keyspaces(
     state: &RestoredState,
     opened: &Opened,
     cluster: ClusterId,
+    bump_count: i64,
 ) -> Result<Vec<RestoredKeyspace>> {
     let view = state.view();
     let text = |time: &SystemTime| humantime::format_rfc3339_seconds(*time).to_string();
 
     let mut keyspaces = vec![RestoredKeyspace {
         name: DEFAULT_NAME.to_owned(),
-        revision: state.revision().0,
+        revision: state.revision().0 - bump_count,
         as_of: opened.as_of_time(),
     }];
     for tenant in Catalog::read(&*view)?.tenants().filter(|tenant| !tenant.is_restoring) {
         let id = tenant.keyspace_id();
         keyspaces.push(RestoredKeyspace {
             name: tenant.name.clone(),
-            revision: CheckpointHeader::of(&*view.keyspace(id), cluster)?.revision.0,
+            revision: CheckpointHeader::of(&*view.keyspace(id), cluster)?.revision.0 - bump_count,
             as_of: opened.tenant_times.get(&id).map(text),
         });
     }

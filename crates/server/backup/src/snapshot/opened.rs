@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use state::engine::EngineView;
-use state::{KeyspaceId, Revision};
+use state::{ClusterId, KeyspaceId, Revision};
 use storage::restore::Backup;
 
 use super::replay::Replayed;
@@ -33,6 +33,9 @@ pub(crate) struct Opened {
     pub(crate) missing: Vec<String>,
     /// The newest revision of each keyspace in the old cluster, if the source says it.
     pub(crate) newest: BTreeMap<KeyspaceId, Revision>,
+    /// The clusters in the store that have skipped revisions, each with the most that a keyspace of
+    /// it is ahead of this backup.
+    pub(crate) leads: BTreeMap<ClusterId, u64>,
     /// The names of the tenants that were left out on request, in order.
     pub(crate) skipped: Vec<String>,
 }
@@ -49,8 +52,14 @@ impl Opened {
             tenant_times: BTreeMap::new(),
             missing: Vec::new(),
             newest: BTreeMap::new(),
+            leads: BTreeMap::new(),
             skipped: Vec::new(),
         }
+    }
+
+    /// Only scheduled backups tell the newest revisions.
+    pub(crate) fn is_from_store(&self) -> bool {
+        !self.newest.is_empty()
     }
 
     pub(crate) fn warn(&mut self, text: &str) {

@@ -5,7 +5,7 @@
 //! Members of one cluster must be restored from the same data and for the same purpose, or they would disagree for ever. So
 //! the id of the cluster depends on both as well, and members refuse connections from other clusters.
 
-use std::num::NonZeroU32;
+use std::num::NonZeroU64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -15,21 +15,20 @@ use member::capacity::{DataSize, choose_engine};
 use member::startup::{self, encryption_key};
 use serde_json::json;
 use state::ClusterId;
-use state::catalog::Catalog;
 use state::checkpoint::CheckpointHeader;
 use storage::archive::tables_digest;
 use storage::data_dir::{DataDir, DataDirError, Stamp};
 use storage::encryption::MasterKeys;
 use storage::restore::{BackupFormat, NewMember, Progress, RestoredState, RevisionBump, restore};
 
-use super::drill;
 use super::keyspaces::require_tenants;
 use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
 use super::write_out::Report;
-use crate::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS, TOKEN_FILE_FLAG};
+use super::{bump, drill};
+use crate::arguments::{Arguments, KEY_FLAGS, MEMBER_FLAGS, TOKEN_FILE_FLAG};
 
 pub(crate) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
     run(arguments, &Source::at(arguments.only_file("snapshot restore")?, arguments)?)
@@ -40,14 +39,14 @@ pub(crate) fn import(arguments: &Arguments) -> Result<String> {
 }
 
 fn run(arguments: &Arguments, source: &Source) -> Result<String> {
-    let (bump, skipped) = (revision_bump(arguments)?, arguments.skipped_keyspaces()?);
+    let (bump, skipped) = (bump::requested(arguments, source)?, arguments.skipped_keyspaces()?);
     let token = arguments.get(TOKEN_FILE_FLAG).map(token_flag).transpose()?;
     let names = [&MEMBER_FLAGS[..], &KEY_FLAGS].concat();
     let config = arguments.config(&names, token.as_deref().as_slice())?.config;
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
     let is_dry_run = arguments.is_on("dry-run");
     // Everything that can fail before the backup is read, which may take long.
-    config.initial_cluster.bootstrap()?;
+    let bootstrap = config.initial_cluster.bootstrap()?;
     let master = encryption_key::read(config.encryption_key.as_ref())?;
     if !is_dry_run {
         DataDir::remove_unfinished(&config.data_dir)?;
@@ -69,6 +68,14 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
         &config.data_dir,
         &mut report,
     )?;
+
+    // A single member is never late: a cluster with its id is that of an earlier restore.
+    let is_own = |cluster: ClusterId, bump: RevisionBump| {
+        let has_others = bootstrap.members.len() > 1;
+        Ok(has_others && cluster_id(bootstrap.cluster_id, &opened, bump, purpose)? == cluster)
+    };
+    let bump = bump::raised(bump, &opened.leads, is_own)?;
+
     let is_unattended = arguments.is_on("skip-existing");
     let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run, is_unattended };
     Ok(write_data_dir(&config, &opened, plan, &mut report)?.output(arguments))
@@ -128,7 +135,7 @@ pub(crate) fn write_data_dir(
         );
         state = state.following()?;
     }
-    refuse_low_bump(bump, &state, opened)?;
+    bump::refuse_low(bump, &state, opened)?;
     let mut remark = String::new();
     let engine = choose_engine(config, DataSize::of(&*state.view()), |excess| {
         remark = format!("{excess}\n")
@@ -145,9 +152,13 @@ pub(crate) fn write_data_dir(
         restore(&state, &member, report)?;
     }
     let done = if is_dry_run { "would create" } else { "created" };
-    let revision = state.revision().0;
-    let keyspaces = drill::keyspaces(&state, opened, cluster)?;
-    let mut text = format!("{done} {}{remark}", summary(&member, opened, revision, tenant_count));
+    // Of a store, the operator needs to see which backup it is, so the bump gets a line of its own.
+    let bump_count = bump.0.map_or(0, NonZeroU64::get).cast_signed();
+    let shown_apart = if opened.is_from_store() { bump_count } else { 0 };
+    let revision = state.revision().0 - shown_apart;
+    let keyspaces = drill::keyspaces(&state, opened, cluster, shown_apart)?;
+    let summary = summary(&member, opened, revision, shown_apart, tenant_count);
+    let mut text = format!("{done} {summary}{remark}");
     if is_dry_run {
         text += &drill::lines(&keyspaces);
         drill::check(opened, &text)?;
@@ -160,6 +171,7 @@ pub(crate) fn write_data_dir(
         "cluster_id": format!("{:x}", cluster.0),
         "engine": engine.name(),
         "revision": revision,
+        "bump_revision": bump_count,
         "as_of": opened.as_of_time(),
         "tenants": tenant_count,
         "keyspaces": keyspaces,
@@ -174,12 +186,22 @@ pub(crate) fn salt() -> u32 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos()
 }
 
-fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64, tenant_count: usize) -> String {
+fn summary(
+    member: &NewMember<'_>,
+    opened: &Opened,
+    revision: i64,
+    bump_count: i64,
+    tenant_count: usize,
+) -> String {
     let origin = match opened.backup.format {
         BackupFormat::Etcd => "etcd",
         BackupFormat::MetaStore => "MetaStore",
     };
     let as_of = opened.as_of_text();
+    let bump = match bump_count {
+        0 => String::new(),
+        count => format!("revisions jump by {count}, and the history is compacted\n"),
+    };
     let tenants = match tenant_count {
         0 => String::new(),
         count => format!("keyspaces besides default: {count}\n"),
@@ -192,45 +214,11 @@ fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64, tenant_count:
     });
     let warning = opened.warning_lines();
     format!(
-        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{tenants}{log}{warning}",
+        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{bump}{tenants}{log}{warning}",
         member.location.path.display(),
         member.stamp.member.0,
         member.stamp.cluster.0,
     )
-}
-
-/// Both flags belong together: without the compaction, a client could read revisions that never existed.
-fn revision_bump(arguments: &Arguments) -> Result<RevisionBump, BadArguments> {
-    let amount = NonZeroU32::new(arguments.number("bump-revision", "a number below 2^32")?);
-    if amount.is_some() != arguments.is_on("mark-compacted") {
-        return Err(BadArguments("--mark-compacted required if --revision-bump > 0".to_owned()));
-    }
-    Ok(RevisionBump(amount))
-}
-
-/// Scheduled backups know what clients have seen.
-fn refuse_low_bump(bump: RevisionBump, state: &RestoredState, opened: &Opened) -> Result<()> {
-    if bump.0.is_none() {
-        return Ok(());
-    }
-    let view = state.view();
-    let catalog = Catalog::read(&*view)?;
-    for (&id, &newest) in &opened.newest {
-        let (revision, place) = match catalog.get(id).filter(|_| !id.is_default()) {
-            Some(tenant) => {
-                let header = CheckpointHeader::of(&*view.keyspace(id), ClusterId::default())?;
-                (header.revision, format!(" in keyspace {}", tenant.name))
-            }
-            None => (state.revision(), String::new()),
-        };
-        ensure!(
-            revision > newest,
-            BadArguments(format!(
-                "--bump-revision leads to {revision}{place}, but clients have seen {newest}: leave out more revisions"
-            ))
-        );
-    }
-    Ok(())
 }
 
 pub(crate) fn cluster_id(
@@ -246,8 +234,8 @@ pub(crate) fn cluster_id(
         (None, None) => header.applied_index.0,
     };
     let mut inputs = Vec::new();
-    let bump = bump.0.map_or(0, NonZeroU32::get);
-    for number in [computed.0, applied, header.revision.0.cast_unsigned(), u64::from(bump)] {
+    let bump = bump.0.map_or(0, NonZeroU64::get);
+    for number in [computed.0, applied, header.revision.0.cast_unsigned(), bump] {
         inputs.extend(number.to_be_bytes());
     }
     // The scheduled backups of a tenant go on while those of `default` stay the same.

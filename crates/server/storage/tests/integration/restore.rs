@@ -267,7 +267,7 @@ fn a_restored_state_has_new_members_and_whole_leases() {
 
 #[test]
 fn a_bumped_revision_compacts_all_before_it() {
-    let bump = RevisionBump(std::num::NonZeroU32::new(1000));
+    let bump = RevisionBump(std::num::NonZeroU64::new(1000));
     let state = RestoredState::new(everything().view(), &new_members(), bump).expect("sound");
     assert_eq!(state.revision(), Revision(1005));
     // The revision survives another backup, although no change has it.

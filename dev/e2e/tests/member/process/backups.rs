@@ -113,10 +113,38 @@ async fn an_old_revision_is_restored_from_s3() {
     let low = snapshot(&format!("{bump} --bump-revision 6"));
     assert!(low.contains("leads to revision 9, but clients have seen revision 9"), "{low}");
     let enough = snapshot(&format!("{bump} --bump-revision 7"));
-    assert!(enough.contains("revision 10"), "{enough}");
+    assert!(enough.contains("revisions jump by 7,"), "{enough}");
 
     let member = Setup::new().folder(folder.path()).start();
     assert_eq!(greeting(&member).await, "hello");
+}
+
+#[tokio::test]
+async fn no_restore_of_a_backup_repeats_the_revisions_of_an_earlier_one() {
+    let s3 = S3::start();
+    let flags = [&format!("--backup-store={STORE}"), "--backup-increment-interval=100ms"];
+    let write = async |member: Member| {
+        let written = member.kv().await.put(put("greeting", "hello")).await.expect("written");
+        let header = written.into_inner().header.expect("a header");
+        wait_for(&s3, header.revision);
+        header
+    };
+    let original = write(start(&s3, &flags)).await;
+
+    for expected in [1_000_000_003, 2_000_000_003] {
+        let folder = tempfile::tempdir().expect("make a folder");
+        let line =
+            format!("restore {STORE} --data-dir data --from-cluster {:x}", original.cluster_id);
+        let printed = snapshot(&s3, folder.path(), &line);
+        assert!(printed.contains("revision 2, as of"), "{printed}");
+
+        let member = Setup::new().folder(folder.path()).flags(flags).envs(s3.variables()).start();
+        let old = pb::RangeRequest { key: "greeting".into(), revision: 3, ..Default::default() };
+        let refusal = member.kv().await.range(old).await.expect_err("it never existed here");
+        assert!(refusal.message().contains("compacted"), "{refusal}");
+
+        assert_eq!(write(member).await.revision, expected);
+    }
 }
 
 #[tokio::test]

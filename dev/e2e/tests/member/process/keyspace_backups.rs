@@ -68,7 +68,8 @@ impl Shell {
 
     /// Restores a cluster with this engine, and checks that it has the last state of each keyspace.
     fn restore_cluster(&self, source: &str, data_dir: &str, engine: &str) {
-        let restore = format!("snapshot restore {source} --data-dir {data_dir} --engine {engine}");
+        let flags = format!("--data-dir {data_dir} --engine {engine} --bump-revision 0");
+        let restore = format!("snapshot restore {source} {flags}");
         self.metastore(&restore, "keyspaces besides default: 2\n");
         let setup = Setup::new().data_dir(self.directory.path().join(data_dir));
         let member = setup.flags([format!("--engine={engine}")]).start();

@@ -82,6 +82,7 @@ impl Backups {
         let data_dir = folder.path().join("data");
         let mut restore = Command::new(metastore());
         restore.args(["snapshot", "restore"]).arg(&self.0).arg("--data-dir").arg(&data_dir);
+        restore.arg("--bump-revision=0");
         let restored = run(restore.arg(format!("--revision={}", photo.revision)), b"");
         let restored = restored.expect("it can be run");
         assert_eq!(restored.code, Some(0), "{}", String::from_utf8_lossy(&restored.stderr));

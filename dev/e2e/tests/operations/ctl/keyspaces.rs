@@ -277,7 +277,7 @@ fn a_restore_replaces_a_keyspace_and_bumps_its_revision() {
     shop.ok("put later 1");
     watch.wait_for_line("later");
 
-    ctl.prints("keyspace restore shop first.db --max-watches 7", "--bump-revision");
+    ctl.ok("keyspace restore shop first.db --max-watches 7 --bump-revision 0");
     assert!(watch.wait().is_some_and(|status| !status.success()), "{}", watch.log());
     // The same for a watcher that was not connected.
     shop.fails(&format!("watch later --rev {}", saved + 2), "compacted");
@@ -295,6 +295,15 @@ fn a_restore_replaces_a_keyspace_and_bumps_its_revision() {
     ctl.ok("keyspace restore copy second.db --bump-revision 10");
     assert_eq!(revision(&ctl.with("--keyspace copy")), saved + 1011);
     assert_eq!(ctl.json("keyspace get copy")["keys"], 2501);
+
+    // By default, each replacement passes all revisions that clients have seen.
+    for _ in 0..2 {
+        let seen = revision(&shop);
+        ctl.prints("keyspace restore shop first.db", &format!("snapshot has revision {saved}."));
+
+        assert_eq!(revision(&shop), seen + 1_000_000_000);
+        shop.fails(&format!("watch later --rev {}", seen + 1), "compacted");
+    }
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn only_the_newest_marker_and_compaction_are_sent() {
         parts(file).concat().iter().filter_map(revision).collect::<Vec<_>>()
     };
     assert_eq!(revisions(&file), [5, 2, 4, 5, 6]);
-    file.bump_revision(NonZeroU32::new(100).expect("not 0")).expect("it fits");
+    file.bump_revision(NonZeroU32::new(100).expect("not 0"), 0).expect("it fits");
     assert_eq!(revisions(&file), [106, 2, 4, 6, 106]);
 }
 

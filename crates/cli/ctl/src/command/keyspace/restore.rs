@@ -15,6 +15,9 @@ use super::settings::Settings;
 use crate::complete;
 use crate::interrupts::Interrupts;
 
+/// The clients of a keyspace that is replaced stay, and have seen revisions that the snapshot lacks.
+const REPLACEMENT_BUMP: u32 = 1_000_000_000;
+
 /// Creates a keyspace from a snapshot in etcd's format, or replaces one.
 ///
 /// A keyspace that is replaced serves its clients until the last step, and keeps the settings that are not given.
@@ -27,6 +30,8 @@ pub(crate) struct Restore {
     #[command(flatten)]
     settings: Settings,
     /// Add this number to the revision, and compact the history, so that no client takes a new revision for an old one.
+    ///
+    /// If the keyspace exists, the default is 1000000000, and it is added to the higher of the two revisions.
     #[arg(long, value_name = "N")]
     bump_revision: Option<u32>,
     /// Take only the changes of `migrate`, until its cut-over.
@@ -41,15 +46,20 @@ impl Restore {
     pub(super) async fn run(self, context: &Context) -> Result<own_pb::Keyspace, Failure> {
         let digest = if self.skip_hash_check { Digest::Ignored } else { Digest::Required };
         let mut file = EtcdFile::open(&self.file, digest).await?;
-        if let Some(amount) = self.bump_revision.and_then(NonZeroU32::new) {
-            file.bump_revision(amount)?;
-        }
         let (client, name) = (context.connect().await?.client, &self.name);
         let old = find(&client, name).await?;
         let replace = old.is_some();
         if replace {
             context.confirm(&format!("This replaces all data of the keyspace {name}"))?;
         }
+
+        let saved = file.revision();
+        let default_bump = if replace && !self.follow { REPLACEMENT_BUMP } else { 0 };
+        let bump = NonZeroU32::new(self.bump_revision.unwrap_or(default_bump));
+        if let Some(amount) = bump {
+            file.bump_revision(amount, old.map_or(0, |old| old.revision))?;
+        }
+
         let settings = self.settings.into();
         let mut interrupts = Interrupts::catch()?;
         let mut restore = UnfinishedRestore::begin(&client, name, settings, replace).await?;
@@ -59,14 +69,15 @@ impl Restore {
         };
         let ending = Ending { follow: self.follow, only_if_unused: false };
         let restored = restore.end(sent, ending).await?;
-        match old {
-            None => note_first_tenant(&client).await,
-            Some(old) if old.revision > restored.revision => say(format_args!(
-                "Note: the revision has gone back from {} to {}, and watches were canceled. For clients that remember revisions, \
-                 such as Kubernetes, restore again with --bump-revision.",
-                old.revision, restored.revision
-            )),
-            Some(_) => {}
+
+        if !replace {
+            note_first_tenant(&client).await;
+        }
+        if bump.is_some() {
+            say(format_args!(
+                "Note: the snapshot has revision {saved}. Revisions were skipped and the history is \
+                 compacted, so that clients list their keys again."
+            ));
         }
         Ok(restored)
     }

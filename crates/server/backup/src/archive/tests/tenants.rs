@@ -301,6 +301,53 @@ async fn no_restore_lacks_a_tenant_silently() {
 }
 
 #[tokio::test]
+async fn a_restore_skips_the_revisions_of_every_cluster_and_tenant_in_the_store() {
+    let cluster = Cluster::start(NEVER).await;
+    let shop = cluster.create("shop").await;
+    cluster.put(shop, "1").await;
+    cluster.back_up().await;
+
+    let own = cluster.archived.folder.cluster();
+    let restore =
+        format!("snapshot restore STORE --data-dir OUT --dry-run --from-cluster {:x}", own.0);
+    let report = |flags: &str| -> serde_json::Value {
+        let output = cluster.run(&format!("{restore} -w json{flags}"));
+        serde_json::from_str(&output).expect(&output)
+    };
+    let bump = |flags: &str| report(flags)["bump_revision"].as_u64().expect("a number");
+
+    cluster.prints(&restore, "revisions jump by 1000000000");
+    cluster.prints(&restore, "keyspace shop: revision 2,");
+    cluster.prints(&format!("{restore} --mark-compacted=false"), "--mark-compacted required");
+    assert_eq!(bump(" --bump-revision 0"), 0);
+    assert_eq!(bump(" --bump-revision 0 --mark-compacted"), 0);
+    assert_eq!(bump(" --bump-revision 5"), 5);
+    assert_eq!(bump(" --follow --skip-keyspace shop"), 0);
+
+    let plant = |directory: &str, name: &str| {
+        let directory =
+            Path::new(&cluster.archived.settings.store).join(format!("{directory:0>16}"));
+        std::fs::create_dir_all(&directory).expect("created");
+        std::fs::write(directory.join(name), "").expect("written");
+    };
+    let full = |revision: u64| format!("{revision:020}-{:020}-{:013}.full", 0, 1);
+
+    // The first member of a restored pair serves already, and has written a backup.
+    let pair = " --name a --initial-cluster a=http://localhost:2380,b=http://localhost:2381";
+    let first = report(pair);
+    plant(first["cluster_id"].as_str().expect("an id"), &full(1_000_000_007));
+    assert_eq!(report(pair), first);
+    assert_eq!(bump(&format!("{pair} --initial-cluster-token another")), 2_000_000_000);
+    assert_eq!(bump(" --bump-revision 1000000000 --mark-compacted"), 2_000_000_000);
+
+    // The tenant was replaced three times after the backup of the catalog.
+    let successor = format!("{:x}", own.of_keyspace(KeyspaceId(9), 0).0);
+    plant(&successor, &format!("keyspace-{:016x}-9-shop", own.0));
+    plant(&successor, &full(3_000_000_002));
+    assert_eq!(bump(""), 4_000_000_000);
+}
+
+#[tokio::test]
 async fn keys_are_printed_as_they_were_at_a_revision() {
     let cluster = Cluster::start(NEVER).await;
     let id = cluster.create("shop").await;

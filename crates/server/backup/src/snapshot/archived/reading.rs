@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use state::ClusterId;
+use state::{ClusterId, Revision};
 use storage::archive::{ArchivedState, BackupName, Checked, Plan};
 use storage::encryption::MasterKeys;
 use storage::restore::{Backup, BackupFormat, Progress};
@@ -56,6 +56,15 @@ impl<'a> Reading<'a> {
 
     pub(super) fn list(&self, directory: ClusterId) -> Result<Vec<BackupName>> {
         task::block_on(&self.runtime, self.store.folder(directory).list())
+    }
+
+    /// The backups from this revision on.
+    pub(super) fn list_after(
+        &self,
+        directory: ClusterId,
+        least: Revision,
+    ) -> Result<Vec<BackupName>> {
+        task::block_on(&self.runtime, self.store.folder(directory).list_after(least))
     }
 
     pub(super) fn sizes_bytes(&self, directory: ClusterId) -> Result<BTreeMap<BackupName, u64>> {

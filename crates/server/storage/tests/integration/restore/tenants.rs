@@ -1,6 +1,6 @@
 //! Backups of a cluster with tenants.
 
-use std::num::NonZeroU32;
+use std::num::NonZeroU64;
 
 use state::apply::{CommittedEntry, Payload};
 use state::catalog::Catalog;
@@ -109,7 +109,7 @@ fn a_restore_keeps_each_tenant_without_what_was_unfinished() {
 
 #[test]
 fn the_bump_applies_to_each_keyspace() {
-    let state = restored(RevisionBump(NonZeroU32::new(100)));
+    let state = restored(RevisionBump(NonZeroU64::new(100)));
     for (id, revision) in [(KeyspaceId::DEFAULT, 104), (SHOP, 104), (EMPTY, 101), (DELETING, 104)] {
         let (reader, revision) = (state.reader().keyspace(id).expect("kept"), Revision(revision));
         assert_eq!((reader.revision(), reader.compacted()), (revision, Some(revision)), "{id}");

@@ -17,7 +17,11 @@ pub(super) fn restore(drill: &mut Drill) {
     drill.load.accept_loss(saved.len(), |_| true);
     drill.load.set_keyspaces(keyspaces);
 
-    let bump = if drill.rng.bool() { "--bump-revision=1000000000 --mark-compacted" } else { "" };
+    let bump = if drill.rng.bool() {
+        "--bump-revision=1000000000 --mark-compacted"
+    } else {
+        "--bump-revision=0"
+    };
     let arguments = format!("{backup} --initial-cluster-token={} {bump}", drill.rng.u64(..));
     for number in EAST {
         // With the settings of a founder, a member that is emptied later would look for the cluster from before.
