@@ -106,8 +106,8 @@ metrics! {
             "Keyspaces whose last scheduled backup has failed, if this member writes the backups."),
         pub backups_overdue: IntGauge = gauge("metastore_backups_overdue",
             "Keyspaces whose scheduled backup is overdue, if this member writes the backups."),
-        pub backup_writer: IntGaugeVec = gauges("metastore_backup_writer", &["store"],
-            "Whether this member writes the backups. Absent without --backup-store; the label is its hash."),
+        pub backup_writer: IntGaugeVec = gauges("metastore_backup_writer", &["store", "store_id"],
+            "Whether this member writes the backups. Absent without --backup-store; the labels are its hash and the id in the store."),
         pub keyspace_backups: BackupTimes = with(|_| BackupTimes::default()),
     }
 }
