@@ -1,10 +1,9 @@
 //! Runs a few cells of `bench containers` and a few seeds of `bench memory-search` on the server of
 //! this build.
 
-use std::io::Write as _;
 use std::process::Command;
 
-use testkit::programs::metastore;
+use testkit::programs::{metastore, skipped};
 
 #[test]
 fn the_default_engine_serves_in_a_small_container() {
@@ -28,7 +27,7 @@ fn members_outlast_some_seeds_of_the_search() {
     }
 }
 
-/// Returns the output, or `None` without the permission to create cgroups.
+/// Returns the output, or `None` if the test is skipped because it may not create cgroups.
 fn run_in_cgroups(arguments: &[&str]) -> Option<String> {
     // The benchmark needs its own process: it handles signals, and may change its cgroup.
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
@@ -40,9 +39,7 @@ fn run_in_cgroups(arguments: &[&str]) -> Option<String> {
     if errors.contains("cannot create memory cgroups") {
         assert!(!output.status.success() && table.is_empty(), "{table}");
         assert!(errors.contains("run as root") && errors.contains("Delegate=yes"), "{errors}");
-        // `skipped` would fail in CI, which cannot install a permission.
-        writeln!(std::io::stderr(), "no cell was run: {errors}").expect("write the reason");
-        return None;
+        return skipped(errors.trim());
     }
 
     assert!(output.status.success(), "{table}{errors}");

@@ -4,7 +4,6 @@
 //! this build. Where systemd cannot boot, the same scripts run with `--directory` and `--no-start`.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -113,7 +112,7 @@ fn play(script: &str, mut shell: Command) {
         }
         Err(why) => {
             let note = "systemd cannot boot, so this runs with --directory and --no-start";
-            let _ = writeln!(std::io::stderr(), "{script}: {note}: {why}");
+            skipped::<()>(&format!("{script}: {note}: {why}"));
             play_on("without-systemd", script, shell);
         }
     }

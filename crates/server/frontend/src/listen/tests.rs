@@ -250,6 +250,10 @@ fn a_taken_port_is_an_error_that_names_it() {
 #[test]
 fn every_address_means_both_families() {
     let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    if !has_ipv6 {
+        testkit::programs::skipped::<()>("this machine has no IPv6");
+    }
+
     for ip in ["0.0.0.0", "::"] {
         let ip: std::net::IpAddr = ip.parse().expect("an address");
         if ip.is_ipv6() && !has_ipv6 {
