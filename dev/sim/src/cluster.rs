@@ -8,6 +8,9 @@
 //! For a time clients work while members crash and links fail. Then everything heals: the cluster must go on, and all members
 //! must end with the same data. The members are the real machines; everything around them is simulated.
 
+mod bandwidth;
+#[cfg(test)]
+mod busy_link;
 mod clients;
 mod clocks;
 mod connections;
@@ -131,6 +134,8 @@ enum Event {
         to: MemberId,
         message: Bytes,
     },
+    /// The link with a bandwidth has worked for a millisecond.
+    Link,
     /// A part of a snapshot arrives.
     Snapshot(Box<Transfer>),
     /// A member that has stopped starts again.
@@ -361,6 +366,10 @@ impl Cluster {
             Event::Tick(_) | Event::Disk(_) | Event::Apply(_) => Ok(()),
             Event::Fetch(..) | Event::Connect(..) | Event::Report(..) => Ok(()),
             Event::Message { from, to, message } => self.receive(from, to, &message),
+            Event::Link => {
+                self.advance_link();
+                Ok(())
+            }
             Event::Snapshot(transfer) => self.transfer(transfer),
             Event::Impostor => self.tick_impostor(),
             Event::Start(member) => self.start(member),
@@ -414,9 +423,12 @@ impl Cluster {
         }
         let member = self.members.get_mut(&id).expect("members are never forgotten");
         let mut config = config(CLUSTER, id, &mut self.rng);
-        if self.settings.has_thin_link {
+        if self.settings.has_server_limits {
+            config = Config::new(CLUSTER, id, config.seed);
+        } else if self.settings.has_thin_link {
             thin_link::enlarge_queues(&mut config);
         }
+        self.settings.planted.change_limits(&mut config);
         member.repeated_bytes_max = self.settings.repeated_bytes_max;
         config.auto_repair = true;
         config.election_ticks = self.settings.election_ticks;

@@ -12,6 +12,7 @@
 mod forwarding;
 mod installation;
 mod keep_alives;
+mod large_replies;
 mod membership;
 mod own_commands;
 mod progress;

@@ -18,7 +18,7 @@
 //! 3. **Decide who takes part**, before any message leaves: `check_start_over` and `check_history` end or fence this directory,
 //!    `campaign_alone` begins the term of a sole voter, and `advance_repair` saves a fence and gives a new term its id.
 //! 4. **Propose** (`propose`, `ask_reads`). The waiting commands become one entry of up to 1 MiB, if fewer than
-//!    `writes_in_flight_max` writes are in flight. Steps 4 to 6 repeat while they create an entry.
+//!    `writes_in_flight_max` writes are in flight and the quorum keeps up. Steps 4 to 6 repeat while they create an entry.
 //! 5. **Handle raft's Readies** (`handle_ready`). Entries and hard state are added to the next write *first*, in raft's order.
 //!    Then messages are sent or held back. A leader's messages wait until its term is durable. Votes and
 //!    acknowledgements promise durability, so they wait for all writes so far. Raft emits committed entries only up
@@ -42,6 +42,7 @@
 //! | `Membership` | whether a change may be proposed, and when a removed member stops |
 //! | `Liveness` | which members and leaders count as alive |
 //! | `Followers` | which followers progress, so that the log is kept for them |
+//! | `Uncommitted` | how many commands of clients a leader adds to its log |
 //! | `Flow` | how many entries are on their way to a follower |
 //! | `Repair` | which histories and data directories take part |
 //! | `Recovering` | how this member takes part in a recovery |
@@ -122,6 +123,7 @@ pub use requests::clock::Clock;
 use requests::forwarding::Unconfirmed;
 use requests::proposals::Proposals;
 use requests::reads::Reads;
+use requests::uncommitted::Uncommitted;
 use requests::unlogged_time::UnloggedTime;
 use startup::first_write::FirstWrite;
 pub use startup::lost_state::lost_state;
@@ -140,6 +142,7 @@ pub struct Consensus {
     writer: Writer,
     pipeline: Pipeline,
     proposals: Proposals,
+    uncommitted: Uncommitted,
     unconfirmed: Unconfirmed,
     reads: Reads,
     clock: Clock,

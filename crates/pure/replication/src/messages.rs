@@ -43,7 +43,7 @@ pub enum ConsensusInput {
     /// Put this encoded [`state::command::Command`] into the log.
     Propose { request: RequestId, command: Bytes },
     /// The same for a command that depends on the clock of this leader. It is dropped unless it enters the log in this term: the
-    /// clock of a later leader may be far behind.
+    /// clock of a later leader may be far behind. It passes the other commands that wait.
     ProposeAsLeader { term: Term, request: RequestId, command: Bytes },
     /// Put a change of the membership into the log.
     ProposeMembership {
@@ -136,6 +136,8 @@ pub enum PeerLane {
     Control,
     /// Entries and forwarded commands.
     Log,
+    /// Large replies to queries. On the lane of the log, they would delay the commit of a renewal.
+    Reply,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -362,6 +364,7 @@ pub enum ApplierOutput {
     /// Send a message to a peer.
     Send {
         to: MemberId,
+        lane: PeerLane,
         message: Bytes,
     },
     /// Users or roles of a tenant have changed: its watch streams must check their permissions.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!              ┌─ connection: control ─▶ heartbeats, votes, acknowledgements
-//! core thread ─┴─ connection: log ─────▶ entries, forwarded commands          ─▶ HTTP/2 ─▶ other member
+//! core thread ─┼─ connection: log ─────▶ entries, forwarded commands          ─▶ HTTP/2 ─▶ other member
+//!              └─ connection: reply ───▶ large replies; opened for the first one
 //! peers thread ── connection: snapshot ▶ one at a time
 //! ```
 //!
@@ -289,7 +290,8 @@ impl Peers {
 
     /// Sends a message if there is room in its queue, and the connection is open or its next attempt succeeds.
     pub fn send(&self, to: MemberId, lane: PeerLane, message: Bytes) {
-        let is_sent = self.0.links.lock().get(&to).is_some_and(|link| link.send(lane, message));
+        let is_sent =
+            self.0.links.lock().get(&to).is_some_and(|link| link.send(self, lane, message));
         if !is_sent {
             tracing::trace!(%to, ?lane, "dropped a message to another member");
         }
@@ -298,7 +300,7 @@ impl Peers {
     /// Sends a message to all other members.
     pub fn send_to_all(&self, lane: PeerLane, message: &Bytes) {
         for link in self.0.links.lock().values() {
-            link.send(lane, message.clone());
+            link.send(self, lane, message.clone());
         }
     }
 

@@ -86,10 +86,21 @@ impl Cluster {
 
     pub(super) fn grant_lease(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
         let keyspace = self.choose_keyspace(member);
+        let ttl_s = self.rng.i64(1..8);
+        self.grant_lease_of(at, member, keyspace, ttl_s)
+    }
+
+    pub(super) fn grant_lease_of(
+        &mut self,
+        at: usize,
+        member: MemberId,
+        keyspace: KeyspaceId,
+        ttl_s: i64,
+    ) -> Result<(), Violation> {
         let newest = self.observed.values().map(|observed| observed.last_lease).max().unwrap_or(0);
         let id = newest.max(self.observed(keyspace).last_lease + 1);
         self.observed(keyspace).last_lease = id;
-        let (ttl_s, renewals) = (self.rng.i64(1..8), self.rng.u32(..10));
+        let renewals = self.rng.u32(..10);
         let lease = HeldLease { keyspace, id: LeaseId(id), ttl_s, is_granted: false, renewals };
         self.lease_holders[at].lease = Some(lease);
         let (ttl_ms, called_ms) = (lease.ttl_ms(), self.now_ms);

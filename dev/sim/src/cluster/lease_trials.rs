@@ -47,7 +47,7 @@ impl Cluster {
         self.run_until(self.now_ms + 20)
     }
 
-    fn has_waiting_renewal(&self) -> bool {
+    pub(super) fn has_waiting_renewal(&self) -> bool {
         self.requests.values().any(|waiting| matches!(waiting, Waiting::Lease(_)))
     }
 }

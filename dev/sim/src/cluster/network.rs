@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 use state::MemberId;
 
+use super::bandwidth::Link;
 use super::settings::NetworkFaults;
-use super::thin_link::ThinLink;
 
 /// Which links work.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(super) struct Network {
     /// The members behind the partition of a disaster, which [`Network::heal`] leaves.
     pub(super) lost: BTreeSet<MemberId>,
     /// All other links carry any number of bytes at once.
-    pub(super) thin: Option<ThinLink>,
+    pub(super) link: Option<Link>,
 }
 
 /// When the copies of a message arrive.

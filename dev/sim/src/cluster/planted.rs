@@ -1,5 +1,7 @@
 //! Deliberate bugs in the simulated disk and shell, which the checks must find. None draws a random number.
 
+use replication::consensus::Config;
+use replication::messages::{ConsensusInput, PeerLane};
 use replication::wal::{ReplayError, replay};
 use state::LogIndex;
 
@@ -18,6 +20,14 @@ pub enum Planted {
     RotIsCut,
     /// The log is cut at the newest saved state, although an older one may be needed.
     LogCutAtNewest,
+    /// A leader adds entries however slow its quorum is.
+    UncommittedUnlimited,
+    /// The shell queues a leader's commands about leases behind those of clients.
+    RenewalsDoNotPass,
+    /// The shell sends large replies on the connection for heartbeats.
+    RepliesWithHeartbeats,
+    /// The shell sends them on the connection for entries.
+    RepliesWithEntries,
 }
 
 impl Planted {
@@ -25,6 +35,33 @@ impl Planted {
     pub(super) fn acknowledges_early(self, number: u64) -> bool {
         self == Planted::ShellAcknowledgesEarly
             || (self == Planted::ShellSkipsFirstWrite && number == 1)
+    }
+
+    pub(super) fn change_limits(self, config: &mut Config) {
+        if self == Planted::UncommittedUnlimited {
+            config.queues.uncommitted_bytes_min = u64::MAX;
+        }
+    }
+
+    /// What the consensus gets for this output of the applier.
+    pub(super) fn input(self, input: ConsensusInput) -> ConsensusInput {
+        match input {
+            ConsensusInput::ProposeAsLeader { request, command, .. }
+                if self == Planted::RenewalsDoNotPass =>
+            {
+                ConsensusInput::Propose { request, command }
+            }
+            input => input,
+        }
+    }
+
+    /// The lane on which the shell sends a message for this one.
+    pub(super) fn lane(self, lane: PeerLane) -> PeerLane {
+        match (self, lane) {
+            (Planted::RepliesWithHeartbeats, PeerLane::Reply) => PeerLane::Control,
+            (Planted::RepliesWithEntries, PeerLane::Reply) => PeerLane::Log,
+            _ => lane,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, LogWrite,
-    MembershipChange, PeerLane, RaftStatus,
+    MembershipChange, RaftStatus,
 };
 use replication::peer::{PeerMessage, ToConsensus};
 use replication::request_ids::is_own;
@@ -176,16 +176,7 @@ impl Cluster {
                 running.applier_inbox.push_back(ApplierInput::MembershipRefused { request, why });
                 self.schedule_applier(run);
             }
-            ConsensusOutput::Send { to, lane, message } => {
-                match self.network.thin.as_mut().filter(|it| it.to == to && lane == PeerLane::Log) {
-                    Some(link) => {
-                        let delay_ms = link.send(self.now_ms, message.len() as u64);
-                        tracing::trace!(%to, delay_ms, bytes = message.len(), "thin link");
-                        self.after(delay_ms, Event::Message { from: id, to, message });
-                    }
-                    None => self.send(id, to, message),
-                }
-            }
+            ConsensusOutput::Send { to, lane, message } => self.send_on(id, to, lane, message),
             ConsensusOutput::SendSnapshot { to, entry, message } => {
                 self.send_snapshot(run, to, entry, message);
             }
@@ -392,14 +383,14 @@ impl Cluster {
             ApplierOutput::PermissionsChanged(_)
             | ApplierOutput::AlarmsChanged(_)
             | ApplierOutput::Discard(_) => {}
-            ApplierOutput::Send { to, message } => self.send(id, to, message),
+            ApplierOutput::Send { to, lane, message } => self.send_on(id, to, lane, message),
             ApplierOutput::Consensus(input) => {
                 if let ConsensusInput::ProposeMembership { change, .. } = input {
                     self.announce_membership(id, change);
                 }
                 let member = self.members.get_mut(&id).expect("it exists");
                 let running = member.running.as_mut().expect("it has just run");
-                running.consensus_inbox.push_back(input);
+                running.consensus_inbox.push_back(self.settings.planted.input(input));
             }
         }
     }

@@ -76,6 +76,8 @@ pub struct Settings {
     pub deletes_ranges: bool,
     /// Whether a follower returns over a thin link at the end. Then all queues are large.
     pub has_thin_link: bool,
+    /// Whether members have the limits of a server instead of tiny ones.
+    pub has_server_limits: bool,
     /// Entries after which a member saves its state.
     pub checkpoint_entries: u64,
     /// Bytes of a snapshot that arrive at once.
@@ -170,6 +172,7 @@ impl Settings {
             // From a copy, so that the seeds of scripts keep their other choices.
             deletes_ranges: rng.clone().u8(..3) == 0,
             has_thin_link: rng.clone().u64(..).is_multiple_of(8),
+            has_server_limits: false,
             checkpoint_entries: pick(rng, &[5, 30, 200]),
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
             regions: None,
@@ -226,6 +229,7 @@ pub(super) fn config(cluster: ClusterId, member: MemberId, rng: &mut Rng) -> Con
         waiting_bytes: pick(rng, &[100, 1 << 20, 1 << 20]),
         unconfirmed_bytes: pick(rng, &[100, 1 << 20, 1 << 20]),
         uncommitted_bytes: pick(rng, &[200, 1 << 20, 1 << 20]),
+        uncommitted_bytes_min: if config.seed.is_multiple_of(4) { 100 } else { 1 << 20 },
         unapplied_bytes: pick(rng, &[200, 1 << 20, 1 << 20]),
         reads: pick(rng, &[2, 100]),
     };

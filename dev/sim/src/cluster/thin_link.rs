@@ -7,6 +7,7 @@ use state::MemberId;
 use state::command::{Operation, Put, Txn, TxnOp, TxnOperation};
 
 use super::Cluster;
+use super::bandwidth::Link;
 use super::region_trials::STEP_MS;
 use crate::checks::Violation;
 
@@ -15,24 +16,6 @@ const COMMANDS: u64 = 12;
 const COMMAND_BYTES: usize = 10_000;
 /// For heartbeats, and for what the members write by themselves.
 const SLACK_MS: u64 = 3_000;
-
-/// Carries the appends for one member in order. Other messages have their own connections.
-#[derive(Debug)]
-pub(super) struct ThinLink {
-    pub(super) to: MemberId,
-    /// When it has carried all that was sent.
-    free_ms: u64,
-    bytes: u64,
-}
-
-impl ThinLink {
-    /// Returns how long the message takes.
-    pub(super) fn send(&mut self, now_ms: u64, bytes: u64) -> u64 {
-        self.bytes += bytes;
-        self.free_ms = self.free_ms.max(now_ms) + bytes.div_ceil(BYTES_PER_MS);
-        self.free_ms - now_ms
-    }
-}
 
 impl Cluster {
     pub(super) fn try_thin_link(&mut self) -> Result<(), Violation> {
@@ -44,7 +27,7 @@ impl Cluster {
         let first = self.committed_at(leader);
         for _ in 0..COMMANDS {
             if self.leader() == Some(leader) {
-                self.propose(leader, large_command(), None)?;
+                self.propose(leader, large_command(COMMAND_BYTES), None)?;
             }
             self.run_until(self.now_ms + STEP_MS)?;
         }
@@ -53,14 +36,14 @@ impl Cluster {
         let last = self.committed_at(leader);
         let missing_bytes = COMMANDS * COMMAND_BYTES as u64;
         self.network.heal();
-        self.network.thin = Some(ThinLink { to: follower, free_ms: 0, bytes: 0 });
+        self.network.link.insert(Link::new(BYTES_PER_MS, 0)).entries_for = Some(follower);
 
         let end_ms = self.now_ms + 2 * missing_bytes / BYTES_PER_MS + SLACK_MS;
         while self.committed_at(follower) < last && self.now_ms < end_ms {
             self.run_until(self.now_ms + STEP_MS)?;
         }
 
-        let bytes = self.network.thin.take().map_or(0, |link| link.bytes);
+        let bytes = self.remove_link();
         if bytes >= 2 * missing_bytes {
             let lacks = format!("the entries {first} to {last}, with {missing_bytes} bytes");
             return Err(format!("{follower} lacks {lacks}, and is sent {bytes} bytes"));
@@ -95,8 +78,8 @@ pub(super) fn enlarge_queues(config: &mut Config) {
 }
 
 /// It changes nothing that the checks of the clients would have to know.
-fn large_command() -> Operation {
-    let put = Put { key: "unused".into(), value: vec![0; COMMAND_BYTES].into(), ..Put::default() };
+pub(super) fn large_command(bytes: usize) -> Operation {
+    let put = Put { key: "unused".into(), value: vec![0; bytes].into(), ..Put::default() };
     let failure = vec![TxnOp { operation: Some(TxnOperation::Put(put)) }];
     Operation::Txn(Txn { failure, ..Txn::default() })
 }

@@ -6,15 +6,16 @@
 //! ```
 //!
 //! Unlike commands they may be asked twice: renewing a lease again does no harm, and the leader remembers the latest changes
-//! of the membership.
+//! of the membership. A [large reply](super::large_replies) is sent only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use state::{ClusterTime, LeaseId, MemberId, RequestId};
 
+use super::large_replies::{LargeReplies, SMALL_REPLY_BYTES_MAX};
 use super::{Applier, ApplierOutputs};
 use crate::limits::QUERY_RETRY_MS;
-use crate::messages::{ApplierOutput, Query, QueryReply};
+use crate::messages::{ApplierOutput, PeerLane, Query, QueryReply};
 use crate::peer::{PeerMessage, ToApplier};
 
 /// Queries on their way to the leader, and those that came from other members.
@@ -24,6 +25,7 @@ pub(super) struct ForwardedQueries {
     asked: BTreeMap<RequestId, AskedQuery>,
     /// Which member waits for a reply.
     origins: BTreeMap<RequestId, MemberId>,
+    large_replies: LargeReplies,
 }
 
 #[derive(Debug)]
@@ -36,16 +38,20 @@ struct AskedQuery {
 }
 
 impl ForwardedQueries {
-    /// Another member waits for the reply to this query. Returns whether it is new: a keep-alive that waits already is
-    /// answered anyway, and would be queued again.
+    /// Another member waits for the reply to this query. Returns whether it must be answered: a
+    /// query about a lease is not, if it waits already or its large reply has been sent.
     pub(super) fn came_from(
         &mut self,
         origin: MemberId,
         request: RequestId,
         query: &Query,
     ) -> bool {
+        if self.large_replies.is_repeated(request) {
+            return false;
+        }
+
         let is_repeated = self.origins.insert(request, origin).is_some();
-        !is_repeated || !matches!(query.unwrapped().1, Query::KeepAlive(_))
+        !is_repeated || matches!(query, Query::ChangeMember(_))
     }
 
     /// Whether another member waits for the reply.
@@ -76,7 +82,13 @@ impl Applier {
             None => outputs.emit(ApplierOutput::QueryReply(request, reply)),
             Some(to) => {
                 let message = PeerMessage::Applier(ToApplier::Reply { request, reply }).encode();
-                outputs.emit(ApplierOutput::Send { to, message });
+                let is_large = message.len() > SMALL_REPLY_BYTES_MAX;
+                if is_large {
+                    self.forwarded.large_replies.insert(request);
+                }
+
+                let lane = if is_large { PeerLane::Reply } else { PeerLane::Control };
+                outputs.emit(ApplierOutput::Send { to, lane, message });
             }
         }
     }
@@ -98,7 +110,7 @@ impl Applier {
         if let Some(to) = leader {
             let query = query.clone();
             let message = PeerMessage::Applier(ToApplier::Query { request, query }).encode();
-            outputs.emit(ApplierOutput::Send { to, message });
+            outputs.emit(ApplierOutput::Send { to, lane: PeerLane::Control, message });
         }
         self.forwarded.asked.insert(request, AskedQuery { query, leader, retry });
     }
@@ -141,6 +153,7 @@ impl Applier {
 
     /// Sends the queries again that the present leader has not received, or has not answered in time.
     pub(super) fn forward_again(&mut self, now: ClusterTime, outputs: &mut dyn ApplierOutputs) {
+        self.forwarded.large_replies.forget_old(now);
         if self.forwarded.asked.is_empty() {
             return;
         }

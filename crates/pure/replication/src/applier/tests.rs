@@ -85,7 +85,7 @@ impl ApplierOutputs for RecordedOutputs {
             ApplierOutput::PermissionsChanged(_)
             | ApplierOutput::AlarmsChanged(_)
             | ApplierOutput::Discard(_) => {}
-            ApplierOutput::Send { to, message } => {
+            ApplierOutput::Send { to, message, .. } => {
                 let message = PeerMessage::decode(&message).expect("it was just encoded");
                 let PeerMessage::Applier(message) = message else { panic!("{message:?}") };
                 self.sent.push((to, message));
@@ -363,6 +363,39 @@ fn a_query_is_asked_again_when_the_leader_does_not_answer() {
     world.now += crate::limits::QUERY_RETRY_MS;
     world.turn();
     assert_eq!(world.outputs.sent.len(), 2);
+}
+
+#[test]
+fn a_large_reply_is_sent_once_however_long_its_query_is_repeated() {
+    let mut world = World::new().leads();
+    let grant = state::command::LeaseGrant { id: 7, ttl_s: 3_600, ttl_min_s: 1 };
+    let key = Bytes::from(vec![b'k'; large_replies::SMALL_REPLY_BYTES_MAX]);
+    let put = Put { key, lease: 7, ..Put::default() };
+    world.apply(&[(1, Operation::LeaseGrant(grant)), (2, Operation::Put(put))]);
+
+    // Returns how many replies two copies of a query get.
+    let ask = |world: &mut World, request, with_keys| {
+        let query = Query::TimeToLive { lease: LeaseId(7), with_keys };
+        let message = ToApplier::Query { request: RequestId(request), query };
+        for message in [message.clone(), message] {
+            world.inbox.push_back(ApplierInput::Peer { from: OTHER, message });
+        }
+        world.turn();
+        std::mem::take(&mut world.outputs.sent).len()
+    };
+
+    assert_eq!(ask(&mut world, 8, true), 1);
+    for _ in 0..100 {
+        world.now += crate::limits::QUERY_RETRY_MS;
+        assert_eq!(ask(&mut world, 8, true), 0);
+        assert_eq!(ask(&mut world, 9, false), 1, "a small reply may be lost");
+    }
+
+    for _ in 0..2 {
+        world.now += large_replies::REMEMBERED_MS;
+        world.turn();
+    }
+    assert_eq!(ask(&mut world, 8, true), 1, "the query is forgotten");
 }
 
 #[test]

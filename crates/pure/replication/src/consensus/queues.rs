@@ -20,6 +20,9 @@ use super::{Config, Consensus};
 const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of entries proposed and not yet committed, as raft counts them: the data only.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
+/// Bytes that a leader leaves uncommitted before it knows the throughput of its quorum: a second of
+/// 1 Mbit/s. On a fast link, their commit raises the limit to two full entries.
+const UNCOMMITTED_BYTES_MIN: u64 = 128 << 10;
 /// ReadIndex rounds that wait for a confirmation of leadership.
 const READS_PENDING_MAX: usize = 1024;
 /// Bytes of a member's own commands that are not known to be committed: further ones are refused. More than can wait for the
@@ -30,11 +33,14 @@ const UNCONFIRMED_BYTES_MAX: usize = 160 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
     /// Commands that wait for a place in the log. An empty queue takes a command of any size.
+    /// The commands of a leader about leases have a second queue of this size.
     pub waiting_bytes: usize,
     /// Own commands that may be in the log and are not known to be committed. The last one may exceed it.
     pub unconfirmed_bytes: usize,
     /// Entries of a leader that are not committed. One entry may have any size.
     pub uncommitted_bytes: u64,
+    /// A leader allows this many of them, however slow its quorum is. It must not be 0.
+    pub uncommitted_bytes_min: u64,
     /// Entries that are not applied. A leader adds none above it.
     pub unapplied_bytes: u64,
     /// Rounds of reads without an answer.
@@ -47,6 +53,7 @@ impl Default for QueueLimits {
             waiting_bytes: limits::WAITING_BYTES_MAX,
             unconfirmed_bytes: UNCONFIRMED_BYTES_MAX,
             uncommitted_bytes: UNCOMMITTED_BYTES_MAX,
+            uncommitted_bytes_min: UNCOMMITTED_BYTES_MIN,
             unapplied_bytes: UNAPPLIED_BYTES_MAX,
             reads: READS_PENDING_MAX,
         }
@@ -56,7 +63,7 @@ impl Default for QueueLimits {
 /// The present sizes of the queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queues {
-    /// Commands without a place in the log.
+    /// Commands without a place in the log, except those of a leader about leases.
     pub waiting_bytes: usize,
     /// Own commands that may be in the log and are not known to be committed.
     pub unconfirmed_bytes: usize,

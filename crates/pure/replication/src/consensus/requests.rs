@@ -6,4 +6,5 @@ pub(super) mod committed;
 pub(super) mod forwarding;
 pub(super) mod proposals;
 pub(super) mod reads;
+pub(super) mod uncommitted;
 pub(super) mod unlogged_time;

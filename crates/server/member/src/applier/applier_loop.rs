@@ -20,7 +20,7 @@ use replication::applier_timer::ApplierTimer;
 use replication::consensus::Clock;
 use replication::disk_space::{DiskPlanner, DiskRoom};
 use replication::messages::{
-    ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
+    ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, ReceivedSnapshot,
 };
 use state::members::Member;
 use state::memory_room::MemoryRoom;
@@ -526,7 +526,7 @@ impl ApplierOutputs for Outputs {
                 self.pending.applied(reply, self.times.log, applied);
             }
             ApplierOutput::QueryReply(request, reply) => self.pending.answered(request, reply),
-            ApplierOutput::Send { to, message } => self.peers.send(to, PeerLane::Control, message),
+            ApplierOutput::Send { to, lane, message } => self.peers.send(to, lane, message),
             ApplierOutput::PermissionsChanged(keyspace) => {
                 self.streams.permissions_changed(Some(keyspace), self.pending.batcher());
             }

@@ -1,7 +1,7 @@
 //! Receives messages, snapshots and hash requests of other members.
 //!
 //! ```text
-//! POST …/stream/control, …/stream/log      messages without end
+//! POST …/stream/LANE                       messages without end
 //! GET  …/snapshot/INDEX-TERM/VIEW          how much of it has arrived: a number of bytes, or "complete"
 //! POST …/snapshot/INDEX-TERM/VIEW/OFFSET   the rest of it
 //! GET  …/hash/APPLIED/REVISION[/KEYSPACE]  a hash of the data

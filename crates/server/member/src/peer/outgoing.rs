@@ -8,6 +8,7 @@
 //! Messages that are sent between two attempts wait for the next one. Otherwise a write that a member forwards right after
 //! its startup would be lost, and its client would wait for the timeout.
 
+use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,14 +61,17 @@ const FIRST_ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a connection to a URL that is not listed checks whether a listed one works, and how long it waits for that.
 const LISTED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Both connections to a member. Dropping it closes them.
+/// The connections to a member. Dropping it closes them.
 pub(super) struct Link {
+    to: MemberId,
     urls: Arc<Mutex<MemberUrls>>,
     control: Arc<Mutex<Lane>>,
     log: Arc<Mutex<Lane>>,
-    /// The member is in another region, so entries and snapshots are compressed.
+    /// Most members never send a large reply, so the first one opens it.
+    reply: OnceCell<Arc<Mutex<Lane>>>,
+    /// The member is in another region, so entries, large replies and snapshots are compressed.
     is_remote: Arc<AtomicBool>,
-    _closed: DropGuard,
+    closed: DropGuard,
 }
 
 struct Lane {
@@ -129,20 +133,12 @@ impl Link {
     pub(super) fn start(peers: &Peers, to: MemberId, urls: &[String]) -> Link {
         let closed = peers.0.closed.child_token();
         let urls = Arc::new(Mutex::new(MemberUrls { listed: parse(urls), reached: None }));
-        let lane = |lane, is_compressed| {
-            let (queue, body) = new_queue(peers, to, &is_compressed);
-            let state = Arc::new(Mutex::new(Lane::new(queue)));
-            let (urls, shared) = (Arc::clone(&urls), Arc::clone(&state));
-            let task =
-                LaneTask { peers: peers.clone(), to, lane, urls, state: shared, is_compressed };
-            let task = closed.clone().run_until_cancelled_owned(task.run(body));
-            peers.0.core_runtime.spawn(supervised::vital("peer", task));
-            state
-        };
         let is_remote = Arc::default();
-        let (control, log) =
-            (lane(PeerLane::Control, Arc::default()), lane(PeerLane::Log, Arc::clone(&is_remote)));
-        Link { urls, control, log, is_remote, _closed: closed.drop_guard() }
+        let control =
+            LaneTask::start(peers, to, PeerLane::Control, &urls, &Arc::default(), &closed);
+        let log = LaneTask::start(peers, to, PeerLane::Log, &urls, &is_remote, &closed);
+        let reply = OnceCell::new();
+        Link { to, urls, control, log, reply, is_remote, closed: closed.drop_guard() }
     }
 
     /// Open connections stay until a listed URL works: the member may need a restart to listen there.
@@ -160,8 +156,15 @@ impl Link {
     }
 
     /// Queues a message; `false` if it is dropped.
-    pub(super) fn send(&self, lane: PeerLane, message: Bytes) -> bool {
-        let lane = if lane == PeerLane::Control { &self.control } else { &self.log };
+    pub(super) fn send(&self, peers: &Peers, lane: PeerLane, message: Bytes) -> bool {
+        let lane = match lane {
+            PeerLane::Control => &self.control,
+            PeerLane::Log => &self.log,
+            PeerLane::Reply => self.reply.get_or_init(|| {
+                let closed = self.closed.token();
+                LaneTask::start(peers, self.to, lane, &self.urls, &self.is_remote, closed)
+            }),
+        };
         lane.lock().queue.push(message)
     }
 
@@ -210,6 +213,31 @@ struct LaneTask {
 }
 
 impl LaneTask {
+    /// Spawns the task, which runs until `closed` is cancelled.
+    fn start(
+        peers: &Peers,
+        to: MemberId,
+        lane: PeerLane,
+        urls: &Arc<Mutex<MemberUrls>>,
+        is_compressed: &Arc<AtomicBool>,
+        closed: &CancellationToken,
+    ) -> Arc<Mutex<Lane>> {
+        let (queue, body) = new_queue(peers, to, is_compressed);
+        let state = Arc::new(Mutex::new(Lane::new(queue)));
+        let task = LaneTask {
+            peers: peers.clone(),
+            to,
+            lane,
+            urls: Arc::clone(urls),
+            state: Arc::clone(&state),
+            is_compressed: Arc::clone(is_compressed),
+        };
+
+        let task = closed.clone().run_until_cancelled_owned(task.run(body));
+        peers.0.core_runtime.spawn(supervised::vital("peer", task));
+        state
+    }
+
     async fn run(self, mut body: LaneBody) {
         let mut pause = PEER_RECONNECT_MIN;
         let mut attempt = 0;
@@ -244,7 +272,8 @@ impl LaneTask {
             if was_connected || ended.is_err() {
                 failures.inc();
             }
-            if was_connected {
+            // A lost reply does not concern the consensus.
+            if was_connected && self.lane != PeerLane::Reply {
                 self.peers.report(ConsensusInput::Unreachable(to));
             }
             // A proxy accepts connections although nobody is behind it.
@@ -276,7 +305,12 @@ impl LaneTask {
 
     /// Connects and sends until the connection breaks.
     async fn stream(&self, url: &Url, body: LaneBody) -> Result<(), LaneError> {
-        let lane = if self.lane == PeerLane::Control { "control" } else { "log" };
+        // Every release takes messages under any name.
+        let lane = match self.lane {
+            PeerLane::Control => "control",
+            PeerLane::Log => "log",
+            PeerLane::Reply => "reply",
+        };
         let path = format!("{PATH}/stream/{lane}");
         let mut request = request(&self.peers, self.to, url, "POST", &path);
         if let Ok(urls) = HeaderValue::try_from(self.peers.0.own_urls.lock().announcement()) {

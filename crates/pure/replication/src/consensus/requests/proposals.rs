@@ -1,6 +1,9 @@
 //! Commands that wait for a place in the log. While the disk is busy they collect, and then become one
 //! entry: group commit without a timer. Without a leader they wait for one; see [`super::forwarding`].
 //!
+//! Commands also wait while the quorum is [behind](super::uncommitted). The leader's own commands
+//! about leases pass them: no client has a response to a waiting command, so every order is valid.
+//!
 //! Without room on the disk, commands that add data stay out of the log. The rest of it is for those that lead out.
 
 use std::collections::VecDeque;
@@ -15,14 +18,19 @@ use state::{ClusterTime, MemberId, RequestId};
 use crate::limits::BATCH_BYTES_MAX;
 use crate::messages::{ConsensusOutput, ProposalError};
 
+use super::uncommitted::LogProgress;
 use crate::consensus::raft_adapter::wire::{self, EntryType};
 use crate::consensus::{Consensus, Emit};
 
 /// Commands that have no place in the log yet, in the order of their arrival.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Proposals {
     waiting: VecDeque<Proposal>,
     bytes: usize,
+    /// What this member has decided as the leader. It goes first, and is never proposed again.
+    of_leader: VecDeque<Proposal>,
+    of_leader_bytes: usize,
+    /// The limit of each of the two queues.
     bytes_max: usize,
     /// The term in which some of them were forwarded by other members, or decided by this one as the leader. They may enter the log
     /// in this term only.
@@ -39,8 +47,6 @@ pub(crate) struct Proposal {
     pub(crate) command: Bytes,
     /// The member whose client waits for the outcome.
     pub(crate) origin: MemberId,
-    /// This member has decided it as the leader, so it is never proposed again.
-    is_of_leader: bool,
     /// The tick at which it came.
     since: usize,
     /// `None` until a lack of room makes it worth decoding the command.
@@ -56,33 +62,31 @@ impl Proposal {
 /// An encoded batch and how many commands it holds.
 pub(crate) struct ProposedBatch {
     pub(crate) bytes: Bytes,
+    /// With those of the leader.
     pub(crate) commands: usize,
 }
 
 impl Proposals {
     pub(crate) fn new(bytes_max: usize) -> Proposals {
-        let waiting = VecDeque::new();
-        Proposals { waiting, bytes: 0, bytes_max, bound_to: None, ticks: 0 }
+        Proposals { bytes_max, ..Proposals::default() }
     }
 
     /// Takes a command; returns whether there is room for it.
     pub(crate) fn push(&mut self, request: RequestId, command: Bytes, origin: MemberId) -> bool {
-        // An empty queue takes a command of any size.
-        let has_room = self.waiting.is_empty() || self.bytes + command.len() <= self.bytes_max;
-        if !has_room && !mutants::is(Mutant::WaitingUnlimited) {
+        if !self.has_room(self.bytes, &command) {
             return false;
         }
         self.bytes += command.len();
         let since = self.ticks;
-        self.waiting.push_back(Proposal {
-            request,
-            command,
-            origin,
-            is_of_leader: false,
-            since,
-            adds_data: None,
-        });
+        self.waiting.push_back(Proposal { request, command, origin, since, adds_data: None });
         true
+    }
+
+    fn has_room(&self, queued_bytes: usize, command: &Bytes) -> bool {
+        // An empty queue takes a command of any size.
+        queued_bytes == 0
+            || queued_bytes + command.len() <= self.bytes_max
+            || mutants::is(Mutant::WaitingUnlimited)
     }
 
     /// Takes a command that another member has forwarded in `term`.
@@ -105,11 +109,21 @@ impl Proposals {
         me: MemberId,
         term: u64,
     ) -> bool {
-        let has_room = self.push_forwarded(request, command, me, term);
-        if has_room && let Some(proposal) = self.waiting.back_mut() {
-            proposal.is_of_leader = true;
+        if !self.has_room(self.of_leader_bytes, &command) {
+            return false;
         }
-        has_room
+
+        self.bound_to = Some(term);
+        self.of_leader_bytes += command.len();
+        let since = self.ticks;
+        self.of_leader.push_back(Proposal { request, command, origin: me, since, adds_data: None });
+        true
+    }
+
+    fn drop_of_leader(&mut self, count: usize) {
+        for proposal in self.of_leader.drain(..count) {
+            self.of_leader_bytes -= proposal.command.len();
+        }
     }
 
     /// Takes back commands that did not enter the log, in their order.
@@ -121,7 +135,7 @@ impl Proposals {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.waiting.is_empty() && self.of_leader.is_empty()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -132,7 +146,10 @@ impl Proposals {
     pub(crate) fn tick(&mut self, ticks_max: usize) {
         self.ticks += 1;
         while self.waiting.front().is_some_and(|first| self.is_expired(first, ticks_max)) {
-            self.take_first(1).for_each(drop);
+            self.take_waiting(1).for_each(drop);
+        }
+        while self.of_leader.front().is_some_and(|first| self.is_expired(first, ticks_max)) {
+            self.drop_of_leader(1);
         }
     }
 
@@ -150,11 +167,25 @@ impl Proposals {
         self.waiting.partition_point(|it| it.adds_data == Some(false))
     }
 
-    /// The oldest commands as a batch of limited size. They stay in the queue.
+    /// How many of the oldest commands of clients begin within `room_bytes` and within one batch.
+    fn count_within(&self, room_bytes: u64) -> usize {
+        let room_bytes = room_bytes.min(BATCH_BYTES_MAX as u64);
+        let mut bytes = 0;
+        let begins_within = |proposal: &&Proposal| {
+            let start = bytes;
+            bytes += proposal.command.len() as u64;
+            start < room_bytes
+        };
+        self.waiting.iter().take_while(begins_within).count()
+    }
+
+    /// The commands of the leader, and up to `count_max` of the oldest others, as a batch of
+    /// limited size. They stay in the queue.
     pub(crate) fn next_batch(&self, time: ClusterTime, count_max: usize) -> ProposedBatch {
+        let candidates = self.of_leader.iter().chain(self.waiting.iter().take(count_max));
         let mut batch = begin_batch(time);
         let (mut commands, mut bytes) = (0, batch.len());
-        for Proposal { command, .. } in self.waiting.iter().take(count_max) {
+        for Proposal { command, .. } in candidates.clone() {
             if commands > 0 && bytes + command.len() > BATCH_BYTES_MAX {
                 break;
             }
@@ -163,18 +194,25 @@ impl Proposals {
         }
         // A buffer that grows copies its commands again, and the entry would keep the unused part.
         batch.reserve(bytes - batch.len());
-        for Proposal { command, .. } in self.waiting.iter().take(commands) {
+        for Proposal { command, .. } in candidates.take(commands) {
             push_command(&mut batch, command);
         }
         ProposedBatch { bytes: batch.freeze(), commands }
     }
 
-    /// Takes the oldest `count` commands out: they are in the log.
+    /// Takes the `count` commands of a batch out: they are in the log. Returns those of clients.
     pub(crate) fn take_first(&mut self, count: usize) -> impl Iterator<Item = Proposal> {
+        let of_leader = count.min(self.of_leader.len());
+        self.drop_of_leader(of_leader);
+        self.take_waiting(count - of_leader)
+    }
+
+    fn take_waiting(&mut self, count: usize) -> impl Iterator<Item = Proposal> {
         let first = self.waiting.drain(..count);
         first.inspect(|proposal| self.bytes -= proposal.command.len())
     }
 
+    /// Leaves the commands of the leader.
     pub(crate) fn take_all(&mut self) -> Vec<Proposal> {
         self.bytes = 0;
         self.waiting.drain(..).collect()
@@ -189,7 +227,8 @@ impl Proposals {
         let (forwarded, own) =
             self.take_all().into_iter().partition(|proposal| proposal.origin != me);
         let own: Vec<Proposal> = own;
-        self.retry(own.into_iter().filter(|proposal| !proposal.is_of_leader));
+        self.retry(own.into_iter());
+        self.drop_of_leader(self.of_leader.len());
         Returned { term, commands: forwarded }
     }
 }
@@ -218,6 +257,7 @@ enum ProposalRoute {
 impl Consensus {
     /// Makes one entry of the waiting commands if there is room for it; returns whether it did.
     pub(in crate::consensus) fn propose(&mut self, emit: Emit<'_>) -> bool {
+        self.measure_commits();
         self.return_forwarded(emit);
         self.reject_new_data(emit);
         if self.proposals.is_empty() {
@@ -238,21 +278,27 @@ impl Consensus {
             }
         }
         self.note_leadership(true);
-        let count_max =
-            if self.disk_room.is_used_up() { self.proposals.defer_new_data() } else { usize::MAX };
-        if count_max == 0 || !self.may_write_more() {
+        if !self.may_write_more() {
+            return false;
+        }
+        let count_max = self.admitted_commands();
+        if count_max == 0 && self.proposals.of_leader.is_empty() {
             return false;
         }
         let time = self.clock().now();
         let batch = self.proposals.next_batch(time, count_max);
+        let batch_bytes = batch.bytes.len() as u64;
         let me = self.config.member;
         let message = wire::proposal(me, EntryType::EntryNormal, batch.bytes, Bytes::new());
         match self.raw.raft.step(message) {
             Ok(()) => {
+                let index = self.raw.raft.raft_log.last_index();
+                self.uncommitted.push(self.clock.running_ms(), index, batch_bytes);
+
                 let is_final = self.view().is_sole_voter();
                 let term = self.raw.raft.term;
                 for proposal in self.proposals.take_first(batch.commands) {
-                    if proposal.origin == me && !proposal.is_of_leader && !is_final {
+                    if proposal.origin == me && !is_final {
                         self.unconfirmed.insert(term, proposal);
                     }
                 }
@@ -261,6 +307,28 @@ impl Consensus {
             // Too much is uncommitted: the commands go on waiting, and a full queue refuses new ones.
             Err(_) => false,
         }
+    }
+
+    fn measure_commits(&mut self) {
+        let log = &self.raw.raft.raft_log;
+        let progress = LogProgress {
+            term: self.raw.raft.term,
+            last: log.last_index(),
+            synced: log.persisted,
+            committed: log.committed,
+        };
+        self.uncommitted.advance(self.clock.running_ms(), progress);
+    }
+
+    /// How many commands of clients the disk and the quorum have room for.
+    fn admitted_commands(&mut self) -> usize {
+        let for_disk =
+            if self.disk_room.is_used_up() { self.proposals.defer_new_data() } else { usize::MAX };
+        if self.view().is_sole_voter() {
+            return for_disk;
+        }
+
+        for_disk.min(self.proposals.count_within(self.uncommitted.room_bytes()))
     }
 
     fn proposal_route(&self) -> ProposalRoute {
@@ -285,7 +353,8 @@ impl Consensus {
     /// are enough: see [`SECOND_WRITE_BYTES_MIN`](crate::limits::SECOND_WRITE_BYTES_MIN).
     fn may_write_more(&self) -> bool {
         let in_flight = self.pipeline.in_flight.len();
-        let enough = in_flight == 0 || self.proposals.bytes() >= self.config.second_write_bytes_min;
+        let waiting_bytes = self.proposals.bytes + self.proposals.of_leader_bytes;
+        let enough = in_flight == 0 || waiting_bytes >= self.config.second_write_bytes_min;
         let unapplied = self.raw.raft.store().bytes_above(self.apply_queue.applied());
         let is_applied = unapplied <= self.config.queues.unapplied_bytes
             || mutants::is(Mutant::UnappliedUnlimited);
@@ -347,6 +416,27 @@ mod tests {
         assert!(!proposals.push(RequestId(3), half, ME));
         assert_eq!(proposals.take_all().len(), 2);
         assert!(proposals.push(RequestId(4), Bytes::from_static(b"x"), ME));
+    }
+
+    #[test]
+    fn commands_of_the_leader_pass_a_full_queue_in_their_order() {
+        let command = |request| {
+            let command = Command::new(RequestId(request), Operation::Range(Default::default()));
+            Bytes::from(prost::Message::encode_to_vec(&command))
+        };
+        let mut proposals = Proposals::new(2 * command(1).len());
+        let pushed = [1, 2, 3].map(|it| proposals.push(RequestId(it), command(it), ME));
+        assert_eq!(pushed, [true, true, false]);
+        let pushed =
+            [4, 5, 6].map(|it| proposals.push_as_leader(RequestId(it), command(it), ME, 7));
+        assert_eq!(pushed, [true, true, false]);
+
+        let batch = proposals.next_batch(ClusterTime(1), proposals.count_within(1));
+        let logged = state::command::request_ids(&batch.bytes);
+        assert_eq!(logged.map(|it| it.0).collect::<Vec<_>>(), [4, 5, 1]);
+        assert_eq!(requests(&proposals.take_first(batch.commands).collect::<Vec<_>>()), [1]);
+        assert_eq!(requests(&proposals.take_all()), [2]);
+        assert!(proposals.is_empty());
     }
 
     #[test]

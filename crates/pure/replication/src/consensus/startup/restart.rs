@@ -44,6 +44,7 @@ use crate::consensus::requests::committed::committed;
 use crate::consensus::requests::forwarding::Unconfirmed;
 use crate::consensus::requests::proposals::Proposals;
 use crate::consensus::requests::reads::Reads;
+use crate::consensus::requests::uncommitted::Uncommitted;
 use crate::consensus::requests::unlogged_time::UnloggedTime;
 use crate::consensus::{Consensus, FirstWrite};
 
@@ -310,6 +311,7 @@ fn start(
         writer,
         pipeline: pipeline_after(hard),
         proposals: Proposals::new(config.queues.waiting_bytes),
+        uncommitted: Uncommitted::new(config.queues.uncommitted_bytes_min),
         unconfirmed: Unconfirmed::new(config.queues.unconfirmed_bytes),
         reads: Reads::new(config.member, config.seed, config.queues.reads),
         clock: Clock::new(time),
