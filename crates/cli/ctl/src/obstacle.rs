@@ -5,8 +5,6 @@ use std::time::Duration;
 use ctl_core::failure::Failure;
 use metastore_client::Reason;
 
-/// A quorum must not depend on a member that lags by more: writes would wait for it.
-pub(crate) const LAG_MS_MAX: u64 = 1000;
 /// The pause before a step is tried again.
 pub(crate) const STEP_PAUSE: Duration = Duration::from_millis(100);
 /// The time that a step may wait for the cluster.

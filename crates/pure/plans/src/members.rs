@@ -14,6 +14,8 @@ pub(crate) mod tests;
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::stops::{self, BrokenLink};
+
 /// An entry of the list. Its peer URLs identify it, because a member has no name before its first startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
@@ -30,19 +32,26 @@ pub struct Cluster {
     pub leader: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Member {
     pub id: u64,
     /// Empty until it has started once.
     pub name: String,
     pub peer_urls: BTreeSet<String>,
+    /// Empty if it has none.
+    pub region: String,
     pub role: Role,
     /// `None` if it helps the leader to commit.
     pub fault: Option<Fault>,
+    /// The members that respond to it. `None` if it is silent, or its release does not report them.
+    pub reached: Option<BTreeSet<u64>>,
+    /// The flags of the TLS files that it cannot load, or that the other members would reject.
+    pub failed_tls_flags: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
+    #[default]
     Voter,
     /// A place is one, too.
     Learner,
@@ -52,9 +61,11 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Down,
+    /// The leader hears it, but it has sent no report.
+    Unreachable,
     Fenced,
     Behind,
-    FullDisk,
+    CannotStore,
     /// The cluster does not report the health of its members.
     Unknown,
 }
@@ -68,6 +79,8 @@ pub enum Unfit {
     NoVoterStays,
     /// A voter would leave, and the cluster would then depend on this member.
     Faulty { name: String, fault: Fault },
+    /// A voter would leave, and the cluster would then depend on this connection.
+    Unlinked(BrokenLink),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,10 +115,8 @@ pub fn remaining(cluster: &Cluster, wanted: &[Wanted]) -> Result<Vec<Step>, Unfi
         with_role(Role::Voter).partition(|it| it.is_in(wanted));
     let Some(successor) = staying.first() else { return Err(Unfit::NoVoterStays) };
     // Places cost no quorum, so a rollback can open and close them while a faulty release keeps a member down.
-    if !leaving.is_empty()
-        && let Some((name, fault)) = staying.iter().find_map(|it| Some((it.label(), it.fault?)))
-    {
-        return Err(Unfit::Faulty { name, fault });
+    if !leaving.is_empty() {
+        check_staying(cluster, &leaving)?;
     }
     let (running, faulty): (Vec<&Member>, Vec<&Member>) =
         leaving.into_iter().partition(|it| it.fault.is_none() || it.id == cluster.leader);
@@ -127,7 +138,24 @@ pub fn remaining(cluster: &Cluster, wanted: &[Wanted]) -> Result<Vec<Step>, Unfi
     Ok(steps)
 }
 
+fn check_staying(cluster: &Cluster, leaving: &[&Member]) -> Result<(), Unfit> {
+    let staying = stops::without(cluster, &Vec::from_iter(leaving.iter().map(|it| it.id)));
+
+    if let Some((name, fault)) = staying.faults.into_iter().next() {
+        return Err(Unfit::Faulty { name, fault });
+    }
+    staying.broken_links.into_iter().next().map_or(Ok(()), |link| Err(Unfit::Unlinked(link)))
+}
+
 impl Cluster {
+    /// The same cluster after a change of the membership that leaves these voters.
+    pub fn with_voters(mut self, is_voter: impl Fn(&Member) -> bool) -> Cluster {
+        for member in &mut self.members {
+            member.role = if is_voter(member) { Role::Voter } else { Role::Learner };
+        }
+        self
+    }
+
     pub fn find(&self, wanted: &Wanted) -> Option<&Member> {
         self.members.iter().find(|member| member.peer_urls == wanted.peer_urls)
     }
@@ -140,7 +168,17 @@ impl Cluster {
 }
 
 impl Member {
-    fn is_in(&self, wanted: &[Wanted]) -> bool {
+    /// Whether it responds and can vote. It may be unable to commit.
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.fault, None | Some(Fault::Behind | Fault::CannotStore))
+    }
+
+    /// A release that does not report its connections is trusted to have them.
+    pub(crate) fn reaches(&self, other: &Member) -> bool {
+        self.id == other.id || self.reached.as_ref().is_none_or(|ids| ids.contains(&other.id))
+    }
+
+    pub(crate) fn is_in(&self, wanted: &[Wanted]) -> bool {
         wanted.iter().any(|it| it.peer_urls == self.peer_urls)
     }
 
@@ -178,9 +216,12 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Fault::Down => "does not respond",
+            Fault::Unreachable => {
+                "does not respond on a new connection, although the leader hears it"
+            }
             Fault::Fenced => "is fenced, or waits for a repair",
             Fault::Behind => "has not caught up with the leader",
-            Fault::FullDisk => "has the alarm NOSPACE",
+            Fault::CannotStore => "cannot store writes: it has no room, or its disk hangs",
             Fault::Unknown => "runs a release that does not report its health",
         })
     }

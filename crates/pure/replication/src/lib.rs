@@ -14,7 +14,6 @@ pub mod known_peers;
 pub mod lessor;
 mod pace;
 pub mod peer;
-pub mod placement;
 pub mod places;
 pub mod quorum;
 pub mod recovery;

@@ -11,6 +11,7 @@
 //! | [`region`] | publishes the region, and measures the age of a standby's data |
 //! | [`catch_up`] | compares this member with the leader, and logs how far it is behind |
 //! | [`progress`] | the requests that need no quorum |
+//! | [`reach`] | asks each member which of the others respond to it |
 //! | [`recovery`] | forms a new quorum of the members that respond |
 //! | [`clients_request`] | asks another member for its clients |
 //! | `history_request` | confirms that old files have nothing that the cluster lacks |
@@ -31,6 +32,7 @@ pub mod peer_routes;
 pub(crate) mod place_request;
 pub mod progress;
 pub mod quorum;
+pub mod reach;
 pub mod recovery;
 pub mod region;
 pub(crate) mod rejoin_request;

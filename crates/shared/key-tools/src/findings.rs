@@ -9,6 +9,7 @@
 
 mod calls;
 mod clusters;
+mod links;
 mod members;
 mod space;
 mod survey;
@@ -47,7 +48,7 @@ pub struct Finding {
 /// Findings appear in this order. A cause stands above all of its symptoms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// An endpoint or a member has another cluster ID.
+    /// An endpoint or a member belongs to another cluster.
     OtherCluster,
     Swap,
     ExpiredPeerCertificate,
@@ -63,8 +64,10 @@ pub enum Kind {
     Unreachable,
     TenantAlarm,
     Damage,
-    /// Changed TLS files cannot be loaded.
+    /// Changed TLS files cannot be loaded, or the other members would reject them.
     TlsReload,
+    /// Two voters that follow the leader do not reach each other.
+    Link,
     SlowDisk,
     Memory,
     OpenFiles,
@@ -98,6 +101,7 @@ pub fn diagnose(survey: &Survey) -> Diagnosis {
     clusters::find_members(survey, &members, &mut found);
     clusters::find_endpoints(whole, &mut found);
     members.find(&mut found);
+    links::find(survey, &mut found);
     space::find(survey, &members, &mut found);
     upkeep::find(survey, &members, &mut found);
     survey.endpoints.iter().for_each(|report| calls::find(report, survey.now_seconds, &mut found));
@@ -137,9 +141,8 @@ impl Kind {
             TenantAlarm => &[Rejections, CorruptCalls],
             SlowDisk => &[Elections, Lag, SlowCalls, Timeouts],
             Memory | Limit => &[Rejections],
-            Backups | Certificate | ExpiredPeerCertificate | TlsReload | Timeouts | NoLogin => {
-                &[self]
-            }
+            ExpiredPeerCertificate | TlsReload => &[self, Link],
+            Backups | Certificate | Link | Timeouts | NoLogin => &[self],
             Elections => &[Elections, SlowCalls, Timeouts],
             Lag | SlowCalls => &[SlowCalls, Timeouts],
             _ => &[],

@@ -20,6 +20,7 @@ pub mod history;
 pub mod json_line;
 pub mod metrics;
 pub mod readable;
+pub mod reports;
 pub mod restore;
 pub mod store;
 #[cfg(test)]

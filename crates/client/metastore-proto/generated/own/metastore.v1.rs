@@ -986,7 +986,7 @@ pub struct RegionStatusResponse {
     /// The number of recoveries.
     #[prost(uint64, tag = "5")]
     pub epoch: u64,
-    /// One sentence: which failures the cluster survives.
+    /// One sentence: which failures the cluster survives, and why a voter that responds does not count.
     #[prost(string, tag = "6")]
     pub survives: ::prost::alloc::string::String,
     /// Sentences, such as about timeouts that do not fit a round trip.
@@ -1088,6 +1088,21 @@ pub struct MemberProgress {
     /// Absent if its release is older, or it is still starting.
     #[prost(message, optional, tag = "10")]
     pub upkeep: ::core::option::Option<MemberUpkeep>,
+    /// Absent if its release is older, or it is still starting.
+    #[prost(message, optional, tag = "11")]
+    pub health: ::core::option::Option<MemberHealth>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHealth {
+    /// The ids of the members that have just responded to it on a new connection.
+    #[prost(uint64, repeated, tag = "1")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    /// Its disk and its memory have room for new data, and its disk does not hang.
+    #[prost(bool, tag = "2")]
+    pub can_store: bool,
+    /// The flags whose TLS files it cannot load, or the other members would reject.
+    #[prost(string, repeated, tag = "3")]
+    pub failed_tls_flags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberUpkeep {
@@ -1133,7 +1148,7 @@ pub struct MemberSetupsResponse {
 pub struct MemberSetup {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// The flags whose changed TLS files it could not load. It still uses the former ones.
+    /// The flags whose TLS files it cannot load, or the other members would reject.
     #[prost(string, repeated, tag = "2")]
     pub failed_tls_flags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its `--initial-cluster` names only itself, although the cluster has other voters.

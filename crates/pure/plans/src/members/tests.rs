@@ -7,18 +7,33 @@ pub(crate) fn entry(id: u64) -> Wanted {
 }
 
 /// `v` is a voter, `l` a learner, `s` a standby and `p` an open place. The voters `d`, `f` and `b` are down, fenced and behind.
+/// The voter `n` has no room, and the standby `x` is down.
 fn member(id: u64, letter: char) -> Member {
     let (role, fault) = match letter {
         'v' => (Role::Voter, None),
         'd' => (Role::Voter, Some(Fault::Down)),
         'f' => (Role::Voter, Some(Fault::Fenced)),
         'b' => (Role::Voter, Some(Fault::Behind)),
+        'n' => (Role::Voter, Some(Fault::CannotStore)),
+        'x' => (Role::Standby, Some(Fault::Down)),
         'l' => (Role::Learner, None),
         'p' => (Role::Learner, Some(Fault::Down)),
         _ => (Role::Standby, None),
     };
     let Wanted { name, peer_urls } = entry(id);
-    Member { id, name: if letter == 'p' { String::new() } else { name }, peer_urls, role, fault }
+    let name = if letter == 'p' { String::new() } else { name };
+    let reached = Some((1..=9).collect());
+    Member { id, name, peer_urls, role, fault, reached, ..Member::default() }
+}
+
+/// The first member of each pair does not reach the second.
+pub(crate) fn cut(mut cluster: Cluster, links: &[(u64, u64)]) -> Cluster {
+    for member in &mut cluster.members {
+        if let Some(reached) = &mut member.reached {
+            reached.retain(|to| !links.contains(&(member.id, *to)));
+        }
+    }
+    cluster
 }
 
 /// The ids count from 1, and `-` skips one. The first member leads.
@@ -58,6 +73,15 @@ fn no_voter_leaves_unless_healthy_ones_stay() {
         assert_eq!(plan(letters, &[1, 2]), Err(Unfit::Faulty { name: "m2".to_owned(), fault }));
     }
     assert_eq!(plan("vls", &[2, 3, 4]), Err(Unfit::NoVoterStays));
+}
+
+#[test]
+fn no_voter_leaves_unless_those_that_stay_reach_each_other() {
+    let cluster = cut(cluster("vvv"), &[(2, 3)]);
+    let link = BrokenLink { from: "m2".to_owned(), to: "m3".to_owned() };
+
+    assert_eq!(remaining(&cluster, &[2, 3].map(entry)), Err(Unfit::Unlinked(link)));
+    assert!(remaining(&cluster, &[1, 2].map(entry)).is_ok());
 }
 
 #[test]

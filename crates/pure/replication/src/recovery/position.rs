@@ -88,6 +88,9 @@ pub struct Position {
     /// It only waits for the mount of its log, which may be the newest.
     #[prost(bool, tag = "26")]
     pub lacks_mount: bool,
+    /// It has room for new data, and its disk does not hang. `None` for older releases.
+    #[prost(bool, optional, tag = "27")]
+    pub can_store: Option<bool>,
 }
 
 /// How far a member is with a plan.

@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::time::Instant;
 
-use member::cluster::{progress, quorum, recovery, transfer_request};
+use member::cluster::{progress, quorum, reach, recovery, transfer_request};
 use member::handle::{MemberHandle, MemberInfo};
 use member::requests::messages::{ApplierMessage, CoreInput};
 use replication::quorum::Risk;
@@ -54,6 +54,11 @@ impl ClusterStore {
     pub(crate) async fn survey(&self, request: &Authorized<Survey>) -> recovery::Survey {
         let is_for_recovery = matches!(request.request(), Survey::Recover { .. });
         recovery::survey(self.member_for(request), is_for_recovery).await
+    }
+
+    /// See [`reach::survey`].
+    pub(crate) async fn reach(&self, request: &Authorized<Survey>) -> reach::Reach {
+        reach::survey(self.member_for(request)).await
     }
 
     /// See [`recovery::recover`].

@@ -138,7 +138,8 @@ fn verdict(visit: &Visit, findings: &[Finding], members: Option<&Members>) -> Ma
     let has = |kind| findings.iter().any(|it| it.kind == kind);
     let is_copy = visit.api.active_alarms().iter().any(|it| it.alarm == AlarmType::FOLLOWING);
     let spare = members.map(|members| members.spare(is_voter));
-    let is_degraded = members.is_some_and(|it| it.0.members.iter().any(|member| !is_alive(member)));
+    let is_degraded = spare == Some(None)
+        || members.is_some_and(|it| it.0.members.iter().any(|member| !is_alive(member)));
     let needs_attention = findings.iter().any(|it| it.kind.is_lasting());
     let survives = spare.flatten().map(|spare| match spare {
         0 => visit
@@ -176,8 +177,15 @@ fn verdict(visit: &Visit, findings: &[Finding], members: Option<&Members>) -> Ma
             format!("不可失去的区域：{vital}。"),
         ),
     });
+    let unchecked = members.filter(|it| it.has_unchecked_voter()).map(|_| {
+        visit.t(
+            "The connections and disks of voters with an older release are not checked.",
+            "未检查旧版本投票者的连接和磁盘。",
+        )
+    });
     html! {
         h1 class={ "verdict " (class) } { (state) (survives.unwrap_or_default()) }
         @if let Some(sentence) = of_regions { p.muted { (sentence) } }
+        @if let Some(sentence) = unchecked { p.muted { (sentence) } }
     }
 }

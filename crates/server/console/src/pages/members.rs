@@ -1,12 +1,14 @@
 //! The members as they respond at this moment: their table, and their quorum.
 
 use conventions::size;
+use key_tools::reports;
 use maud::{Markup, html};
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{
     CatchUp, MemberProgress, MemberSetup, RegionMember, RegionStatusRequest, RegionStatusResponse,
 };
+use plans::{stops, survival};
 
 use super::layout::count;
 use super::table;
@@ -34,21 +36,28 @@ impl Members {
         })
     }
 
-    /// How many more of the `voters` may fail; `None` if those that respond are no quorum.
+    /// How many more of these voters may fail; `None` if they cannot commit a write.
     pub(crate) fn spare(&self, is_voter: impl Fn(&RegionMember) -> bool) -> Option<usize> {
-        let voters = || self.0.members.iter().filter(|member| is_voter(member));
-        voters().filter(|member| is_alive(member)).count().checked_sub(voters().count() / 2 + 1)
+        let voters: Vec<u64> =
+            self.0.members.iter().filter(|it| is_voter(it)).map(|it| it.id).collect();
+        let cluster = reports::cluster(&self.0).with_voters(|it| voters.contains(&it.id));
+        stops::without(&cluster, &[]).spare_count()
     }
 
-    /// The regions without which those that respond are no quorum. `None` if a voter has no region.
-    pub(crate) fn vital_regions(&self) -> Option<Vec<&str>> {
+    /// The regions without which writes would end. `None` if a voter has no region.
+    pub(crate) fn vital_regions(&self) -> Option<Vec<String>> {
+        let cluster = reports::cluster(&self.0);
+        Some(survival::regions(&cluster)?.vital.into_iter().map(str::to_owned).collect())
+    }
+
+    pub(crate) fn has_unchecked_voter(&self) -> bool {
+        !stops::without(&reports::cluster(&self.0), &[]).unchecked.is_empty()
+    }
+
+    /// Whether a majority of the voters responds, so that the leader and the lags are known.
+    fn has_quorum(&self) -> bool {
         let voters = || self.0.members.iter().filter(|member| is_voter(member));
-        let running_in = |region| voters().filter(|it| it.region == region && is_alive(it)).count();
-        let mut regions: Vec<&str> = voters().map(|voter| voter.region.as_str()).collect();
-        regions.dedup();
-        let spare = self.spare(is_voter).filter(|_| !regions.contains(&""))?;
-        regions.retain(|region| running_in(*region) > spare);
-        Some(regions)
+        2 * voters().filter(|member| is_alive(member)).count() > voters().count()
     }
 
     /// The texts that operators have chosen, and that sentences about the members contain.
@@ -70,7 +79,7 @@ impl Members {
     ) -> Markup {
         let has_regions = self.0.members.iter().any(|member| !member.region.is_empty());
         let own = visit.api.header().member_id;
-        let has_quorum = self.spare(is_voter).is_some() && !visit.is_own_copy();
+        let has_quorum = self.has_quorum() && !visit.is_own_copy();
         let rows = html! { @for member in &self.0.members { tr {
             @if has_regions { td { (member.region) } }
             td {
@@ -181,7 +190,7 @@ pub(crate) fn is_voter(member: &RegionMember) -> bool {
     member.role() == Role::Voter
 }
 
-/// Whether it counts for a quorum.
+/// Whether it responds, and can vote.
 pub(crate) fn is_alive(member: &RegionMember) -> bool {
     let progress = member.progress.as_ref();
     progress.is_some_and(|it| member.is_alive.unwrap_or(it.repair_wait.is_empty()))

@@ -3,13 +3,14 @@
 use axum::Router;
 
 use super::clients_request::{self, OwnClients};
-use super::{history_request, place_request, progress, rejoin_request, transfer_request};
+use super::{history_request, place_request, progress, reach, rejoin_request, transfer_request};
 use crate::handle::MemberHandle;
 use crate::peer;
 
 pub fn router(handle: MemberHandle, clients: OwnClients) -> Router {
     let requests = progress::router(handle.clone()).merge(transfer_request::router(handle.clone()));
     let requests = requests.merge(clients_request::router(handle.peers.clone(), clients));
+    let requests = requests.merge(reach::router(handle.clone()));
     let of_members = peer::incoming::router(handle.peers.clone(), requests);
     of_members
         .merge(peer::remaining_etcd::router(handle.peers.clone()))

@@ -1,9 +1,10 @@
 //! Members and endpoints that belong to different clusters.
 //!
-//! Only cluster IDs are compared. The settings from which they were computed may rightly differ,
+//! Only the ids of clusters and of their first terms are compared. The settings may rightly differ,
 //! as those of a member that was added later do.
 
 use super::members::Members;
+use super::survey::Identity;
 use super::{Found, Kind, Survey, enumerate};
 
 const JOIN: &str = "Find out which cluster has the data that you need, with `get --consistency s`: \
@@ -41,22 +42,28 @@ pub(super) fn find_members(survey: &Survey, members: &Members<'_>, found: &mut F
 
 /// Names the endpoints of each cluster, beginning with the one that the other findings describe.
 pub(super) fn find_endpoints(survey: &Survey, found: &mut Found) {
-    let mut ids = Vec::from_iter(survey.main_cluster_id());
-    for id in survey.endpoints.iter().filter_map(|it| it.cluster_id()) {
-        if !ids.contains(&id) {
-            ids.push(id);
+    let mut groups: Vec<(Identity, Vec<&str>)> =
+        Vec::from_iter(survey.main_cluster().map(|main| (main, Vec::new())));
+    for report in &survey.endpoints {
+        let Some(own) = report.identity() else { continue };
+        match groups.iter_mut().find(|(cluster, _)| cluster.may_equal(own)) {
+            Some((cluster, names)) => {
+                cluster.first_term = cluster.first_term.or(own.first_term);
+                names.push(&report.name);
+            }
+            None => groups.push((own, vec![&report.name])),
         }
     }
-    if ids.len() < 2 {
+    if groups.len() < 2 {
         return;
     }
 
-    let describe = |id: &u64| {
-        let endpoints = survey.endpoints.iter().filter(|it| it.cluster_id() == Some(*id));
-        let names: Vec<&str> = endpoints.map(|it| it.name.as_str()).collect();
-        format!("{} to {id:x}", enumerate(&names))
+    let describe = |(index, (cluster, names)): (usize, &(Identity, Vec<&str>))| {
+        let is_repeated = groups[..index].iter().any(|(earlier, _)| earlier.id == cluster.id);
+        let other = if is_repeated { "another one with the ID " } else { "" };
+        format!("{} to {other}{:x}", enumerate(names), cluster.id)
     };
-    let clusters: Vec<String> = ids.iter().map(describe).collect();
+    let clusters: Vec<String> = groups.iter().enumerate().map(describe).collect();
 
     found.add(
         Kind::OtherCluster,

@@ -61,6 +61,20 @@ pub struct Repair {
     pub is_problem: bool,
 }
 
+/// What tells clusters apart. Equal settings give equal ids, but the id of a term is random.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) id: u64,
+    /// `None` for etcd, an older release, or a member that has applied nothing yet.
+    pub(super) first_term: Option<u64>,
+}
+
+impl Identity {
+    pub(super) fn may_equal(self, other: Identity) -> bool {
+        self.id == other.id && self.first_term.zip(other.first_term).is_none_or(|(a, b)| a == b)
+    }
+}
+
 impl Survey {
     pub fn reports(&self) -> impl Iterator<Item = &Report> {
         self.endpoints.iter().chain(&self.others)
@@ -68,7 +82,7 @@ impl Survey {
 
     /// The newest list of members.
     pub fn cluster(&self) -> Option<&RegionStatusResponse> {
-        let main = self.main_cluster_id();
+        let main = self.main_cluster();
         let listing = self.endpoints.iter().filter(|it| !it.cluster.members.is_empty());
         let listing = listing.filter(|it| it.may_belong_to(main));
 
@@ -76,10 +90,11 @@ impl Survey {
     }
 
     /// The cluster that the findings describe: that of most endpoints, or else the largest one.
-    pub(super) fn main_cluster_id(&self) -> Option<u64> {
-        let ids: Vec<_> = self.endpoints.iter().map(Report::cluster_id).collect();
-        let rank = |(report, id): &(&Report, &Option<u64>)| {
-            let endpoint_count = ids.iter().filter(|other| other == id).count();
+    pub(super) fn main_cluster(&self) -> Option<Identity> {
+        let ids: Vec<_> = self.endpoints.iter().map(Report::identity).collect();
+        let rank = |(report, id): &(&Report, &Option<Identity>)| {
+            let known = ids.iter().flatten();
+            let endpoint_count = known.filter(|it| id.is_some_and(|id| it.may_equal(id))).count();
             let known_count = report.ids("etcd_network_known_peers", "Remote").count();
             (endpoint_count, known_count.max(report.cluster.members.len()), report.has_leader())
         };
@@ -91,7 +106,7 @@ impl Survey {
 
     /// The same survey without the reports of other clusters.
     pub(super) fn of_main_cluster(&self) -> Survey {
-        let main = self.main_cluster_id();
+        let main = self.main_cluster();
         let keep = |reports: &[Report]| {
             reports.iter().filter(|it| it.may_belong_to(main)).cloned().collect()
         };
@@ -122,8 +137,16 @@ impl Report {
         of_metric.or(header.map(|it| it.cluster_id)).filter(|id| *id != 0)
     }
 
-    pub(super) fn may_belong_to(&self, cluster_id: Option<u64>) -> bool {
-        self.cluster_id().zip(cluster_id).is_none_or(|(own, other)| own == other)
+    pub(super) fn identity(&self) -> Option<Identity> {
+        // A member of another history that the others list has a finding with its own remedy.
+        let needs_repair = self.repairs.iter().any(|it| it.is_problem);
+        let first_term = self.ids("metastore_first_term_id", "term_id").next();
+
+        Some(Identity { id: self.cluster_id()?, first_term: first_term.filter(|_| !needs_repair) })
+    }
+
+    pub(super) fn may_belong_to(&self, cluster: Option<Identity>) -> bool {
+        self.identity().zip(cluster).is_none_or(|(own, other)| own.may_equal(other))
     }
 
     /// Whether another cluster responds to it at the peer URL of this member.

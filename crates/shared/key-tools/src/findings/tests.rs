@@ -185,6 +185,29 @@ fn older_releases_are_told_apart_by_their_headers() {
 }
 
 #[test]
+fn clusters_with_one_id_are_told_apart_by_their_first_terms() {
+    let single = |(name, term): (&str, Option<&str>)| {
+        let mut report = older_single(name, 0xa);
+        if let Some(term) = term {
+            report.metrics.insert("metastore_first_term_id", &[("term_id", term.to_owned())], 1.0);
+        }
+        report
+    };
+    let found = |terms: [Option<&str>; 3]| {
+        let endpoints = ["x", "y", "z"].into_iter().zip(terms).map(single).collect();
+        causes(&Survey { endpoints, ..Survey::default() })
+    };
+
+    assert_eq!(found([Some("1"), Some("1"), None]), [""; 0]);
+    assert_eq!(
+        found([None, Some("1"), Some("2")]),
+        [
+            "The endpoints belong to different clusters: x and y to a; z to another one with the ID a"
+        ]
+    );
+}
+
+#[test]
 fn a_tenant_and_a_member_that_tells_no_cluster_id_are_no_other_cluster() {
     let mut tenant = older_single("tenant", 0xb);
     tenant.cluster.members.clear();

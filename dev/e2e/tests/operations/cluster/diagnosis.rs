@@ -2,6 +2,7 @@
 
 mod setup_mistakes;
 mod situations;
+mod spare_members;
 
 use std::time::Instant;
 

@@ -239,6 +239,10 @@ fn explain(unfit: Unfit) -> Obstacle {
             failure("the list has none of the voters of this cluster")
                 .advise("Compare it with `member list`. To replace all members, apply a list with the old and the new ones first."),
         ),
+        Unfit::Unlinked(link) => Obstacle::Passing(
+            failure(&format!("{link}, and both are to stay"))
+                .advise("Repair the network between their peer URLs, and try again."),
+        ),
         Unfit::Faulty { name, fault } => {
             let failure = failure(&format!("{name} is to stay, but {fault}"));
             match fault {

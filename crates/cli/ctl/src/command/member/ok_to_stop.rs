@@ -10,13 +10,13 @@ use super::session::Session;
 use super::survey;
 use crate::{complete, member_argument, regions};
 
-const CORRECT_FILES: &str =
-    "It would fail to start again. Correct the files first; its log has the error.";
+const MIGHT_NOT_RETURN: &str = "It might not rejoin the cluster. Correct its TLS files or the \
+    network first; its log has the error.";
 
 /// Exits with 0 only if the cluster keeps its quorum while these members are stopped.
 ///
-/// A voter that is down, fenced, behind or out of disk space does not count. The command also fails if one of these members
-/// cannot load its changed TLS files, and so would not start again. It changes nothing.
+/// A voter that is down, fenced, behind or out of disk space does not count, and those that count must all reach each other. The
+/// command also fails if one of these members has TLS files that do not load, or that the others would reject. It changes nothing.
 #[derive(Debug, Args)]
 pub(crate) struct OkToStop {
     /// The names or ids of the members that would be stopped together.
@@ -40,16 +40,14 @@ impl OkToStop {
         let verdict = format!("{}: {remainder}", self.members.join(" and "));
         let verdict = shown(verdict.as_bytes());
 
-        let members = cluster.members.iter().filter(|it| stopped.contains(&it.id));
-        let failed_reloads = failed_reloads(&session, members.map(|it| (it.id, &*it.name))).await?;
-        let is_safe = remainder.has_quorum() && failed_reloads.is_empty();
-
+        let is_safe = remainder.is_safe();
         if output.format == Format::Json {
             print_line(json!({
                 "ok": is_safe,
                 "voters": remainder.voters_count,
                 "healthy": remainder.healthy_count,
                 "quorum": remainder.quorum(),
+                "unchecked": remainder.unchecked,
             }))?;
         } else if is_safe {
             print_line(format!("It is safe to stop {verdict}."))?;
@@ -58,27 +56,12 @@ impl OkToStop {
         match remainder.has_quorum() {
             true if is_safe => Ok(()),
             true => {
-                let members = failed_reloads.join(", or ");
-                let message = format!("it is not safe to stop {}", shown(members.as_bytes()));
-                Err(Failure::error(message).advise(CORRECT_FILES))
+                let why = remainder.no_return.join("; ");
+                let message =
+                    format!("it is not safe to stop {}: {why}", self.members.join(" and "));
+                Err(Failure::error(shown(message.as_bytes()).to_string()).advise(MIGHT_NOT_RETURN))
             }
             false => Err(Failure::error(format!("it is not safe to stop {verdict}"))),
         }
     }
-}
-
-/// Describes each of these members that cannot load its changed TLS files.
-async fn failed_reloads(
-    session: &Session,
-    members: impl Iterator<Item = (u64, &str)>,
-) -> Result<Vec<String>, Failure> {
-    let setups = survey::or_default(session.member().member_setups(None).await)?;
-    let describe = |(id, name)| {
-        let flags = &setups.iter().find(|it| it.id == id)?.failed_tls_flags;
-        let list = flags.join(", --");
-        (!flags.is_empty())
-            .then(|| format!("{name}, which cannot load its changed TLS files (--{list})"))
-    };
-
-    Ok(members.filter_map(describe).collect())
 }

@@ -3,12 +3,12 @@
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::join::join_all;
+use key_tools::reports;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest, region_member};
+use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest};
 use plans::members::{Fault, Member, Role, Wanted};
 
 use super::session::Session;
-use crate::obstacle::LAG_MS_MAX;
 use crate::regions::first_response;
 
 /// The current members, with their roles and health.
@@ -25,17 +25,21 @@ pub(super) async fn current(session: &mut Session) -> Result<plans::members::Clu
         let is_corrupt = alarms
             .iter()
             .any(|it| it.member_id == listed.id && it.alarm() == pb::AlarmType::Corrupt);
+        let reported = reported.map_or_else(
+            || Member {
+                role: if listed.is_learner { Role::Learner } else { Role::Voter },
+                fault: Some(Fault::Unknown),
+                ..Member::default()
+            },
+            reports::member,
+        );
+
         Member {
             id: listed.id,
             name: listed.name.clone(),
             peer_urls: listed.peer_ur_ls.iter().cloned().collect(),
-            role: reported
-                .map_or(if listed.is_learner { Role::Learner } else { Role::Voter }, role),
-            fault: match reported {
-                _ if is_corrupt => Some(Fault::Fenced),
-                Some(reported) => fault(reported),
-                None => Some(Fault::Unknown),
-            },
+            fault: if is_corrupt { Some(Fault::Fenced) } else { reported.fault },
+            ..reported
         }
     };
     let mut members: Vec<Member> = listed.iter().map(member).collect();
@@ -43,16 +47,28 @@ pub(super) async fn current(session: &mut Session) -> Result<plans::members::Clu
     Ok(plans::members::Cluster { members, leader: status.leader })
 }
 
-/// Adds what matters before a quorum depends on each voter: full disks, and the health that etcd and the first releases do not report.
+/// Adds what can be found out about the members of etcd and of older releases, which do not report
+/// their health: full disks, TLS files that do not load, and whether they serve.
 pub(super) async fn probe_voters(
     session: &Session,
     mut cluster: plans::members::Cluster,
 ) -> Result<plans::members::Cluster, Failure> {
+    let is_older = |it: &Member| it.reached.is_none() && it.fault != Some(Fault::Down);
+    if !cluster.members.iter().any(is_older) {
+        return Ok(cluster);
+    }
+
     let alarms = session.member().call(pb::AlarmRequest::default()).await?.alarms;
     let status = session.member().call(pb::StatusRequest {}).await?;
-    for member in cluster.members.iter_mut().filter(|it| it.fault.is_none()) {
-        member.fault = has_full_disk(member.id, &alarms, &status).then_some(Fault::FullDisk);
+    let setups = or_default(session.member().member_setups(None).await)?;
+    for member in cluster.members.iter_mut().filter(|it| is_older(it)) {
+        let full_disk = has_full_disk(member.id, &alarms, &status).then_some(Fault::CannotStore);
+        member.fault = member.fault.or(full_disk);
+
+        let own = setups.iter().filter(|it| it.id == member.id);
+        member.failed_tls_flags = own.flat_map(|it| it.failed_tls_flags.clone()).collect();
     }
+
     let unknown = cluster
         .members
         .iter_mut()
@@ -81,15 +97,12 @@ pub(super) async fn last_known(
     let ask = async |cluster: &Cluster| cluster.region_status(credentials.clone()).await;
     let (_, status) = first_response(&context, ask).await?;
     let member = |it: &RegionMember| Member {
-        id: it.id,
-        name: it.name.clone(),
         peer_urls: match wanted.iter().find(|entry| entry.name == it.name) {
             // An older release reports only the names.
             Some(entry) if it.peer_urls.is_empty() => entry.peer_urls.clone(),
             _ => it.peer_urls.iter().cloned().collect(),
         },
-        role: role(it),
-        fault: fault(it),
+        ..reports::member(it)
     };
     Ok(plans::members::Cluster {
         members: status.members.iter().map(member).collect(),
@@ -112,41 +125,6 @@ pub(super) fn or_default<T: Default>(response: Result<T, Failure>) -> Result<T, 
 /// Whether only its alarm shows a corrupt member, as with older releases and with etcd, which reports no members.
 fn needs_alarms(reported: &[RegionMember]) -> bool {
     reported.is_empty() || reported.iter().any(|it| it.is_alive.is_none())
-}
-
-fn role(member: &RegionMember) -> Role {
-    match member.role() {
-        region_member::Role::Voter => Role::Voter,
-        region_member::Role::Standby => Role::Standby,
-        region_member::Role::Learner => Role::Learner,
-    }
-}
-
-fn fault(member: &RegionMember) -> Option<Fault> {
-    match &member.progress {
-        None => Some(Fault::Down),
-        Some(it) if !it.repair_wait.is_empty() => Some(Fault::Fenced),
-        Some(it) if it.catch_up.is_some() => Some(Fault::Behind),
-        Some(_) if member.is_alive == Some(false) => Some(Fault::Down),
-        Some(it) => it.lag_ms.is_none_or(|ms| ms > LAG_MS_MAX).then_some(Fault::Behind),
-    }
-}
-
-#[test]
-fn a_member_that_responds_may_still_have_a_fault() {
-    use metastore_proto::metastore::v1::MemberProgress;
-
-    let current = || MemberProgress { lag_ms: Some(0), ..Default::default() };
-    for (progress, is_alive, expected) in [
-        (current(), Some(true), None),
-        (current(), None, None),
-        (current(), Some(false), Some(Fault::Down)),
-        (MemberProgress { repair_wait: "waits".into(), ..current() }, None, Some(Fault::Fenced)),
-        (MemberProgress { lag_ms: Some(LAG_MS_MAX + 1), ..current() }, None, Some(Fault::Behind)),
-    ] {
-        let member = RegionMember { progress: Some(progress), is_alive, ..Default::default() };
-        assert_eq!(fault(&member), expected, "{member:?}");
-    }
 }
 
 #[test]

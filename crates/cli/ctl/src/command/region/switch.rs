@@ -5,14 +5,16 @@ use std::time::Instant;
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
-use ctl_core::output::{Format, Output, print_line, say};
+use ctl_core::output::{Format, Output, print_line, say, shown};
+use key_tools::reports;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::RegionStatusResponse;
+use plans::members::Role;
 use plans::region_switch::Step;
 use serde_json::json;
 
 use super::steps::{fewer_voters, remaining};
-use crate::obstacle::{LAG_MS_MAX, Obstacle, STEP_PAUSE, STEP_WAIT_MAX};
+use crate::obstacle::{Obstacle, STEP_PAUSE, STEP_WAIT_MAX};
 use crate::regions::{SURVEY_TIMEOUT_MIN, first_response};
 
 /// Makes the standbys of a region its voters, moves the leadership there, and makes all other voters standbys.
@@ -127,11 +129,8 @@ async fn attempt(
     match step {
         Step::Promote { id, name } => {
             let member = status.members.iter().find(|member| member.id == *id);
-            let lag_ms = member.and_then(|member| member.progress.as_ref()?.lag_ms);
-            if lag_ms.is_none_or(|lag_ms| lag_ms > LAG_MS_MAX) {
-                return Err(Obstacle::Passing(Failure::error(format!(
-                    "{name} has not caught up with the leader"
-                ))));
+            if let Some(fault) = member.and_then(|it| reports::member(it).fault) {
+                return Err(passing(&format!("{name} {fault}")));
             }
             cluster.call(pb::MemberPromoteRequest { id: *id }).await?;
         }
@@ -142,7 +141,27 @@ async fn attempt(
                 "no voter in region {region} has become the leader"
             ))));
         }
-        Step::Demote { id, .. } => drop(cluster.demote(*id).await?),
+        Step::Demote { id, .. } => {
+            check_demotion(status, *id)?;
+            cluster.demote(*id).await?;
+        }
     }
     Ok(())
+}
+
+/// Voters that cannot commit could not undo the step either. No quorum depends on a faulty voter.
+fn check_demotion(status: &RegionStatusResponse, id: u64) -> Result<(), Obstacle> {
+    let cluster = reports::cluster(status);
+    let is_faulty = cluster.members.iter().any(|it| it.id == id && it.fault.is_some());
+
+    let demoted = cluster.with_voters(|it| it.role == Role::Voter && it.id != id);
+    let after = plans::stops::without(&demoted, &[]);
+    match is_faulty || after.has_quorum() {
+        true => Ok(()),
+        false => Err(passing(&format!("the next step would cost the quorum: {after}"))),
+    }
+}
+
+fn passing(message: &str) -> Obstacle {
+    Obstacle::Passing(Failure::error(shown(message.as_bytes()).to_string()))
 }

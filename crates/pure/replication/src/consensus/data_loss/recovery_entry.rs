@@ -59,7 +59,17 @@ impl Consensus {
             proved: self.repair.proved_members(self.view()),
             verdicts: self.repair.verdicts(),
             lacks_mount: false,
+            can_store: Some(self.can_store()),
         }
+    }
+
+    /// A full disk may be unable to apply its own alarm, and full memory shows only in the alarm.
+    /// A disk that hangs causes no lag if it keeps the whole cluster from committing.
+    fn can_store(&self) -> bool {
+        let has_alarm = |tables: &Tables| tables.alarms.full_disks().contains(&self.config.member);
+        !self.disk_room.is_used_up()
+            && !self.is_disk_hanging()
+            && !self.tables.as_deref().is_some_and(has_alarm)
     }
 
     /// Raft takes the entry as if a leader had sent it, so it is written and applied like any other.

@@ -68,6 +68,13 @@ impl DiskWatch {
 }
 
 impl Consensus {
+    /// Whether the log or the applier has had work for an election timeout, and has completed none.
+    pub(in crate::consensus) fn is_disk_hanging(&self) -> bool {
+        let ticks = self.config.election_ticks;
+        self.disk_watch.silent >= ticks
+            || self.disk_watch.applier_silent >= ticks && self.apply_queue.is_applier_busy()
+    }
+
     /// Transfers the leadership to `target`, or to the voter with the longest log. Has no effect on a follower.
     pub(in crate::consensus) fn transfer(&mut self, target: Option<MemberId>) {
         let raft = &self.raw.raft;

@@ -288,12 +288,19 @@ impl Readings {
     }
 
     /// The results of `--initial-cluster` and its token.
-    fn bootstrap_gauges(&self, config: &Config) -> [Gauge; 3] {
+    fn bootstrap_gauges(&self, config: &Config) -> [Gauge; 4] {
+        let first_term = self.published.tables.terms.starts().first();
+
         [
             Gauge::info(
                 "metastore_cluster_id",
                 "The id of this member's cluster.",
                 self.cluster_id.map(|cluster| vec![id("cluster_id", cluster)]),
+            ),
+            Gauge::info(
+                "metastore_first_term_id",
+                "The random id of the cluster's first term. It tells apart clusters with the same id.",
+                first_term.map(|term| vec![id("term_id", term.id)]),
             ),
             Gauge::info(
                 "metastore_peer_cluster_id_mismatch",

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
+use key_tools::reports;
 use member::cluster::progress::Progress;
+use member::cluster::reach::Reach;
 use member::cluster::recovery::Survey as Responses;
 use member::peer::timeout_advice;
 use member::status::member_name;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
-use replication::placement::survived_failures;
+use plans::survival;
 use state::auth::ROOT;
 use state::command::{Operation, Principal};
 use state::members::Member;
@@ -39,23 +41,23 @@ impl ClusterApi {
             let known_users = self.known_users().ok_or(EtcdError::NoLeader)?;
             let caller = keyspace.with_credentials(caller, request.credentials).await?;
             let permission = keyspace.authorize(&caller, Survey::RegionStatus).await?;
-            let responses = self.store.survey(&permission).await;
+            let (responses, reach) =
+                join(self.store.survey(&permission), self.store.reach(&permission)).await;
             if known_users.are_outdated(&responses) {
                 return Err(EtcdError::NoLeader);
             }
             let tables = &self.store.published().tables;
-            let members: Vec<Member> = tables.members.iter().cloned().collect();
-            let status = own_pb::RegionStatusResponse {
+            let mut status = own_pb::RegionStatusResponse {
                 header: None,
                 members: region_members(tables, &responses),
                 leader: self.store.status().leader,
                 preferred_region: tables.preferred_region.clone(),
                 epoch: tables.recoveries.epoch(),
-                survives: survived_failures(&members, |member| {
-                    responses.get(&member.member_id()).is_some_and(|it| !it.position.is_fenced)
-                }),
+                survives: String::new(),
                 warnings: warnings(tables, &responses, &self.config().region),
             };
+            add_health(&mut status.members, &responses, &reach);
+            status.survives = survival::sentence(&reports::cluster(&status));
 
             let setups = responses.values().filter_map(|it| it.setup.clone()).collect();
             Ok(self.default.reply(MembersStatus { status, setups }))
@@ -137,6 +139,22 @@ pub(crate) fn region_members(tables: &Tables, responses: &Responses) -> Vec<own_
     tables.members.iter().map(region_member).collect()
 }
 
+/// A member that has not said whom it reaches counts as reaching nobody.
+fn add_health(members: &mut [own_pb::RegionMember], responses: &Responses, reach: &Reach) {
+    for member in members {
+        let id = MemberId(member.id);
+        let Some((progress, own)) = member.progress.as_mut().zip(responses.get(&id)) else {
+            continue;
+        };
+
+        progress.health = own.position.can_store.map(|can_store| own_pb::MemberHealth {
+            reached: reach.get(&id).cloned().unwrap_or_default(),
+            can_store,
+            failed_tls_flags: own.setup.iter().flat_map(|it| it.failed_tls_flags.clone()).collect(),
+        });
+    }
+}
+
 fn progress(own: &Progress, responses: &Responses) -> own_pb::MemberProgress {
     let newest = responses.values().max_by_key(|other| other.applied).unwrap_or(own);
     // Without a leader, nobody here knows what has been written elsewhere.
@@ -151,6 +169,7 @@ fn progress(own: &Progress, responses: &Responses) -> own_pb::MemberProgress {
         revision: own.revision,
         catch_up: catch_up(own, responses),
         upkeep: own.upkeep.clone(),
+        health: None,
         repair_wait: own.repair_wait.clone().unwrap_or_default(),
         lag_revisions: newest.revision_sum.saturating_sub(own.revision_sum).max(0),
         lag_ms: behind_newest_ms.into_iter().chain(own.data_age_ms).min(),

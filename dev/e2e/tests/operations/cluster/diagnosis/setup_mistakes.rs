@@ -121,6 +121,19 @@ fn the_endpoints_of_two_healthy_clusters_are_told_apart_even_without_a_login() {
 }
 
 #[test]
+fn clusters_of_one_that_have_the_same_settings_are_told_apart() {
+    let unstarted = setup().build();
+    let url = unstarted.peer_url();
+    let flags =
+        [format!("--initial-advertise-peer-urls={url}"), format!("--initial-cluster=same={url}")];
+    let members = [0, 1].map(|_| setup().flags(["--name=same"]).flags(flags.clone()).start());
+
+    let [one, other] = members.each_ref().map(|it| it.client);
+    let clusters = format!("{one} to *; {other} to another one with the ID ");
+    explain(&members, &format!("The endpoints belong to different clusters: {clusters}"));
+}
+
+#[test]
 fn each_tls_file_that_does_not_load_is_named_until_it_loads() {
     let folder = tempfile::tempdir().expect("make a folder");
     let authority = Authority::new(folder.path(), "ca");

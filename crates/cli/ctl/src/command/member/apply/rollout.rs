@@ -40,13 +40,21 @@ impl Rollout {
             return Ok(());
         }
         let cluster = survey::probe_voters(session, cluster.clone()).await?;
-        let Some((member, remainder)) = plans::stops::first_unsafe_restart(&cluster, wanted) else {
+        let Some((member, remainder)) = plans::rollout::first_unsafe_restart(&cluster, wanted)
+        else {
             return Ok(());
         };
-        let message = format!("restarting {} would cost the quorum: {remainder}", member.name);
-        Err(Obstacle::Passing(Failure::error(shown(message.as_bytes()).to_string()).advise(
-            "Bring the missing members back first. In the Helm chart, `allowQuorumLoss=true` skips this check.",
-        )))
+
+        let (message, remedy) = match remainder.no_return.first() {
+            Some(why) => (format!("{why}, so it might not return"), "Correct the files"),
+            None => (
+                format!("restarting {} would cost the quorum: {remainder}", member.name),
+                "Bring the missing members back",
+            ),
+        };
+        let advice =
+            format!("{remedy} first. In the Helm chart, `allowQuorumLoss=true` skips this check.");
+        Err(Obstacle::Passing(Failure::error(shown(message.as_bytes()).to_string()).advise(advice)))
     }
 
     /// Succeeds although the cluster has not told its members, if the rollout keeps every process that runs.
