@@ -42,6 +42,8 @@ mod scenarios;
 mod settings;
 mod snapshots;
 pub mod startups;
+#[cfg(test)]
+mod stop_trials;
 mod thin_link;
 mod undelayed;
 mod verdict;

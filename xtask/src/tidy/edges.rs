@@ -26,7 +26,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("git-commit", &[], &[]),
     ("metastore-dial", &[], &[]),
     ("conventions", &["metastore-dial"], &[]),
-    ("key-tools", &["conventions", "metastore-proto"], &[]),
+    ("key-tools", &["conventions", "metastore-proto", "plans"], &[]),
     ("metastore-certificates", &[], &["testkit"]),
     (
         "metastore-client",
@@ -49,7 +49,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("admission", &["config", "thread-group"], &[]),
     ("peer-dial", &["tls"], &["testkit"]),
     ("member", &["admission", "peer-dial", "start-plan", "storage"], &["testkit"]),
-    ("api", &["member"], &["testkit"]),
+    ("api", &["key-tools", "member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
     ("console", &["key-tools", "api"], &[]),
     ("backup", &["key-tools", "api"], &[]),
