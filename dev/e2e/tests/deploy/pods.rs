@@ -18,5 +18,6 @@ mod outages;
 mod pod;
 mod release;
 mod sandbox;
+mod strangers;
 mod upgrades;
 mod writer;
