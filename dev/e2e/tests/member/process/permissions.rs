@@ -8,6 +8,7 @@
 //! A method without requests in [`requests`] fails the test, so that nobody forgets the permissions of a new one.
 
 mod callers;
+mod closed;
 mod keyspaces;
 mod requests;
 
