@@ -68,7 +68,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn write(&mut self, role: Role, count: usize, bytes: usize) -> Result<(), Violation> {
+    fn propose_many(&mut self, role: Role, count: usize, bytes: usize) -> Result<(), Violation> {
         let member = self.member_in(role);
         for _ in 0..count {
             self.propose(member, large_command(bytes), Some(Waiting::Probe))?;
@@ -131,7 +131,7 @@ fn renew_behind_writes(
     let mut cluster = Cluster::with_lease(command_bytes as u64, planted)?;
 
     // The link has been fast until a moment ago.
-    cluster.write(Role::Leader, 1, 100_000)?;
+    cluster.propose_many(Role::Leader, 1, 100_000)?;
     cluster.keep_lease(holder, 1, |_| Ok(()))?;
     cluster.network.link = Some(Link::new(THIN_BYTES_PER_MS, 5));
 
@@ -141,7 +141,7 @@ fn renew_behind_writes(
             return Ok(());
         }
         due_ms += 2_000;
-        cluster.write(writers, 500_000 / command_bytes, command_bytes)
+        cluster.propose_many(writers, 500_000 / command_bytes, command_bytes)
     })
 }
 
@@ -246,7 +246,7 @@ fn time_load(load: Load, planted: Planted) -> Result<u64, Violation> {
         cluster.members.values_mut().for_each(|member| member.pauses.disk = synced_ms);
 
         let count = unsent.min(load.clients - cluster.waiting(Waiting::Probe));
-        cluster.write(Role::Leader, count, load.command_bytes)?;
+        cluster.propose_many(Role::Leader, count, load.command_bytes)?;
         unsent -= count;
         cluster.run_until(cluster.now_ms + 1)?;
     }

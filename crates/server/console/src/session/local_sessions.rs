@@ -52,7 +52,7 @@ impl LocalSessions {
 
 #[test]
 fn an_unused_login_ends_for_good_and_the_number_of_sessions_is_limited() {
-    let (sessions, hour, true) = (LocalSessions::default(), Duration::from_secs(3600));
+    let (sessions, hour) = (LocalSessions::default(), Duration::from_secs(3600));
     let login = LocalSession::LoggedIn(Identity::ANONYMOUS);
     sessions.insert("a".to_owned(), login.clone());
     assert_eq!(
