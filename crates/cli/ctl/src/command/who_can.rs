@@ -36,7 +36,7 @@ impl WhoCan {
         let (mut text, mut users) = (Text::default(), Vec::new());
         let is_enabled = cluster.call(pb::AuthStatusRequest {}).await?.enabled;
         if !is_enabled {
-            text.line("Everybody: authentication is off. With it on, it would be:");
+            text.line("Everybody who may use this keyspace: authentication is off. With it on, it would be:");
         }
         let key = bytes(self.key).into();
         let keys = if self.prefix { Selection::Prefix(key) } else { Selection::Key(key) };

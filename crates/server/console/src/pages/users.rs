@@ -96,7 +96,7 @@ fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
         (layout::filter_form(visit, "users", fields))
         @if !key.is_empty() {
             @if !visit.api.is_auth_enabled() {
-                (layout::empty(visit.t("Everybody, while authentication is off.", "认证未启用时，所有人都可以。")))
+                (layout::empty(visit.t("Everybody who may use this keyspace, while authentication is off.", "认证未启用时，所有能使用此键空间的人都可以。")))
             }
             @if !able.is_empty() { (table::whole(&headings, rows)) }
             (Command::new("who-can read").operand(&key).show(visit))

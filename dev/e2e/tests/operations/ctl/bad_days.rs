@@ -59,7 +59,7 @@ fn users_with_a_permission_are_found() {
         ] {
             member.run(line);
         }
-        let off = "Everybody: authentication is off. With it on, it would be:\n";
+        let off = "Everybody who may use this keyspace: authentication is off. With it on, it would be:\n";
         let answer = member.run("who-can read app/1");
         assert_eq!(answer, format!("{off}alice (role reader)\nbob (role all, reader)\n"));
         assert_eq!(member.run("who-can write app/ --prefix"), format!("{off}bob (role all)\n"));
