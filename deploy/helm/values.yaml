@@ -51,7 +51,7 @@ networkPolicy:
   enabled: true
 
 auth:
-  # A secret with the password of the user root. A hook creates that user, and enables authentication.
+  # A secret with the password of the user root. The members create that user, and enable authentication.
   rootPassword:
     secret: ""
     key: password

@@ -56,6 +56,11 @@ env:
     {{- else }}
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
     {{- end }}
+  {{- if ((.root.Values.auth).rootPassword).secret }}
+  # The members serve nobody until they have enabled authentication. An older image ignores these.
+  - { name: METASTORE_REQUIRE_AUTH, value: "true" }
+  - { name: METASTORE_ROOT_PASSWORD_FILE, value: {{ include "metastore.rootPasswordFile" .root | quote }} }
+  {{- end }}
   {{- range .root.Values.env }}
   - {{ toJson . }}
   {{- end }}
@@ -66,15 +71,21 @@ volumeMounts:
   {{- range $for, $_ := omit (include "metastore.secrets" .root | fromYaml) "admin" }}
   - { name: {{ $for }}-certificates, mountPath: /etc/metastore/{{ $for }}, readOnly: true }
   {{- end }}
+  {{- if ((.root.Values.auth).rootPassword).secret }}
+  - { name: root, mountPath: /etc/metastore/root, readOnly: true }
+  {{- end }}
   {{- range .root.Values.volumeMounts }}
   - {{ toJson . }}
   {{- end }}
 {{- end }}
 
-{{- /* The volumes for the certificates of a member. The caller may add volumes. */ -}}
+{{- /* The volumes for the secrets of a member. The caller may add volumes. */ -}}
 {{- define "metastore.volumes" -}}
 volumes:
   {{- range $for, $secret := omit (include "metastore.secrets" . | fromYaml) "admin" }}
   - { name: {{ $for }}-certificates, secret: { secretName: {{ quote $secret }} } }
+  {{- end }}
+  {{- with ((.Values.auth).rootPassword).secret }}
+  - { name: root, secret: { secretName: {{ quote . }}, optional: true } }
   {{- end }}
 {{- end }}

@@ -58,7 +58,8 @@
 
 {{- if $hasPassword }}
 ---
-# Without `helm --wait`, this begins before the members are ready, so it is retried.
+# The members enable authentication, and this waits for it, or does it for an older image.
+# Without `helm --wait`, it begins before the members are ready, so it is retried.
 {{ include "metastore.hook" (dict "root" . "name" "auth" "events" "post-install,post-upgrade" "weight" 1 "retries" 10) }}
           command:
             - metastorectl

@@ -9,6 +9,7 @@
 //! | `identity` | finds the user of a token or a certificate |
 //! | `host` | the same for a root of `default` in a tenant |
 //! | `closed` | the same in a keyspace that lacks the authentication that its cluster requires |
+//! | `first_root` | enables that authentication, with a password from a file |
 //! | `attribution` | chooses the account that counts a request |
 //! | `passwords`, [`jwt`] | check passwords, and sign and verify tokens |
 //! | `permissions` | what each kind of request needs |
@@ -23,6 +24,7 @@ pub(crate) mod authorize;
 pub(crate) mod client_store;
 mod closed;
 pub(crate) mod cluster_store;
+mod first_root;
 mod host;
 pub(crate) mod identity;
 pub mod jwt;

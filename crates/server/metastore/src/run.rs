@@ -462,6 +462,8 @@ fn spawn_tasks(
     spawn("read-back", stop, files, |(handle, files)| read_back::run(handle, files));
     spawn("tenants", stop, Arc::clone(cluster), ClusterApi::forget_deleted_tenants);
     spawn("repair-audit", stop, Arc::clone(cluster), ClusterApi::audit_repairs);
+    let default = Arc::clone(cluster.default_keyspace());
+    spawn("first-root", stop, default, api::KeyspaceApi::create_first_root);
     spawn("region", stop, handle.clone(), region::publish);
     spawn("data-age", stop, handle.clone(), region::measure_data_age);
     spawn("version", stop, handle.clone(), cluster_version::run);

@@ -43,6 +43,8 @@ pub struct AuthSettings {
     pub is_required: bool,
     /// The tenants that need no authentication although the cluster requires it.
     pub open_keyspaces: Vec<String>,
+    /// With it, a member enables the authentication that is required and missing.
+    pub root_password_file: Option<PathBuf>,
 }
 
 /// What slows down somebody who guesses passwords.
@@ -116,6 +118,7 @@ pub(crate) fn read(settings: &mut Settings) -> Result<AuthSettings, InvalidConfi
         jwt,
         is_required: settings.switch("require-auth"),
         open_keyspaces: settings.texts("open-keyspaces").to_vec(),
+        root_password_file: settings.nonempty("root-password-file").map(PathBuf::from),
     })
 }
 
