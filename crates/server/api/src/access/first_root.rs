@@ -25,8 +25,14 @@ enum EnableError {
     Read(#[from] std::io::Error),
     #[error("the password in --root-password-file is empty")]
     Empty,
-    #[error("create the user root")]
-    Call(#[from] EtcdError),
+    #[error("{}", .0.text())]
+    Call(EtcdError),
+}
+
+impl From<EtcdError> for EnableError {
+    fn from(error: EtcdError) -> EnableError {
+        EnableError::Call(error)
+    }
 }
 
 impl KeyspaceApi {
