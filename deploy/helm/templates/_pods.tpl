@@ -57,8 +57,7 @@ env:
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
     {{- end }}
   {{- if ((.root.Values.auth).rootPassword).secret }}
-  # The members serve nobody until they have enabled authentication. An older image ignores these.
-  - { name: METASTORE_REQUIRE_AUTH, value: "true" }
+  # The members serve nobody until they have enabled authentication. An older image ignores this.
   - { name: METASTORE_ROOT_PASSWORD_FILE, value: {{ include "metastore.rootPasswordFile" .root | quote }} }
   {{- end }}
   {{- range .root.Values.env }}

@@ -1,17 +1,23 @@
 //! How the commands about regions find a member that responds, and show the members in its response.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
+use ctl_core::join::join_all;
 use ctl_core::output::{Format, Output, Table, print_line, shown};
 use futures_util::future::select_ok;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::region_member::Role;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 /// A member waits for the others, of which some may be lost. `--command-timeout` can allow more.
 pub(crate) const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+
+/// An advertised URL may lead nowhere from this machine.
+const OTHER_STATUS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Asks all endpoints at once, because after a disaster most may hang. Returns the first that succeeds, with its response.
 pub(crate) async fn first_response<T>(
@@ -37,6 +43,36 @@ pub(crate) async fn first_response<T>(
             .await;
     // The reason of a member says more than the silence of another.
     first.map(|(found, _)| found).map_err(|last| refusal.lock().take().unwrap_or(last))
+}
+
+/// A member of 0.4.0 drops what newer members report about their health, so this asks one of those
+/// instead. If none responds, it returns the same status with a warning.
+pub(crate) async fn with_health(
+    context: &Context,
+    mut status: own_pb::RegionStatusResponse,
+) -> Result<own_pb::RegionStatusResponse, Failure> {
+    let has_health = |status: &own_pb::RegionStatusResponse| {
+        status.members.iter().any(|it| it.progress.as_ref().is_some_and(|it| it.health.is_some()))
+    };
+    if status.members.is_empty() || has_health(&status) {
+        return Ok(status);
+    }
+
+    let (context, credentials) = context.without_login()?;
+    let ids = |status: &own_pb::RegionStatusResponse| {
+        status.members.iter().map(|it| it.id).collect::<BTreeSet<u64>>()
+    };
+    let ask = async |url: &String| {
+        let cluster = context.unchecked(url).ok()?;
+        timeout(OTHER_STATUS_WAIT_MAX, cluster.region_status(credentials.clone())).await.ok()?.ok()
+    };
+
+    let responding = status.members.iter().filter(|it| it.progress.is_some());
+    let others = join_all(responding.flat_map(|it| &it.client_urls).map(ask)).await;
+    let newer = others.into_iter().flatten().find(|it| has_health(it) && ids(it) == ids(&status));
+
+    status.warnings.push("an older release leaves the connections and the disks unchecked".into());
+    Ok(newer.unwrap_or(status))
 }
 
 /// The formats of the commands about regions.

@@ -37,7 +37,7 @@ const SERVICE: &str = "metastore.service";
 
 /// More than a cluster is likely to have written since its last backup. Clients that have seen
 /// those revisions then list their keys again.
-const BUMPED_REVISIONS: &str = "1000000000";
+const BUMPED_REVISIONS: u64 = 1_000_000_000;
 
 /// Installs a member file on this machine, and starts the service.
 #[derive(Args, Debug)]
@@ -180,7 +180,10 @@ impl Install {
         command.args(["--name", &own.name, "--initial-cluster-token-file"]).arg(token_file);
         command.args(["--initial-cluster", &address::initial_cluster(members)]);
         command.args(["--initial-advertise-peer-urls", &own.url(address::PEER_PORT)]);
-        command.args(["--bump-revision", BUMPED_REVISIONS, "--mark-compacted"]);
+
+        // An earlier restore may have had the same backup, and clients have seen its revisions.
+        let bump = target.file.restores_count.max(1).saturating_mul(BUMPED_REVISIONS);
+        command.args(["--bump-revision", &bump.to_string(), "--mark-compacted"]);
 
         let report = program::run(command.args(&self.restore_flags), "").context("restore")?;
         target.owner.take_tree(restored)?;

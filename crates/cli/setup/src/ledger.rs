@@ -65,6 +65,17 @@ impl Ledger {
         self.issued.iter().filter(|it| !it.is_member).map(|it| it.name.as_str())
     }
 
+    /// The names whose certificates are all revoked.
+    pub(crate) fn locked_out(&self) -> BTreeSet<String> {
+        let names = |is_revoked: bool| -> BTreeSet<String> {
+            let found =
+                self.issued.iter().filter(|it| self.revoked.contains(&it.serial) == is_revoked);
+            found.map(|it| it.name.clone()).collect()
+        };
+
+        &names(true) - &names(false)
+    }
+
     /// Who has a certificate with one of these serial numbers. Two copies in format 1 may have
     /// given the same number to different names.
     pub(crate) fn holders(&self, serials: &BTreeSet<Serial>) -> BTreeSet<&str> {

@@ -25,6 +25,9 @@ pub(crate) struct MemberFile {
     pub(crate) generation: u64,
     /// Without a restore, the members would form an empty cluster without authentication.
     pub(crate) needs_backup: bool,
+    /// How often the cluster has been restored. The files of 0.4.0 lack it.
+    #[serde(default)]
+    pub(crate) restores_count: u64,
     pub(crate) own: Member,
     pub(crate) members: Vec<Member>,
     /// This member's own directory in the store.

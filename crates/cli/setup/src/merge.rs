@@ -31,6 +31,8 @@ impl Merge {
 
         let mut directory = Directory::open(&self.directory)?;
         let revoked_before = directory.state.ledger.revoked.clone();
+        let mut locked_out = directory.state.ledger.locked_out();
+        locked_out.extend(copy.iter().flat_map(|it| it.ledger.locked_out()));
         match &copy {
             Some(copy) => directory.state.merge(copy)?,
             None => merge_file(&mut directory, &self.source)?,
@@ -49,6 +51,13 @@ impl Merge {
         if !revoked.is_empty() {
             let names = Vec::from_iter(revoked).join(", ");
             text += &format!("That has revoked certificates of {names}.\n");
+        }
+
+        for name in &locked_out - &state.ledger.locked_out() {
+            text += &format!(
+                "Warning: one copy has revoked {name}, but the other has issued a certificate that \
+                 is still valid. To lock it out, repeat `metastore setup revoke`.\n"
+            );
         }
 
         let members = address::initial_cluster(&state.members);

@@ -454,7 +454,7 @@ impl Config {
         }
         let mut given = Settings::in_image(image::Image::detect(variables));
         if let Some(path) = named_file(arguments, variables) {
-            sources::beside_file::check(arguments, variables)?;
+            sources::beside_file::check(arguments, variables, &mut given)?;
             return sources::file::read(&path, given);
         }
         sources::environment::read(variables, arguments, &mut given)?;

@@ -59,10 +59,12 @@ pub enum Notice {
 }
 
 impl Notice {
-    /// The key or variable, if no setting has its name.
-    pub fn unknown_name(&self) -> Option<&str> {
+    /// The key or variable, if it is ignored because its name is unknown or its value invalid.
+    pub fn ignored_name(&self) -> Option<&str> {
         match self {
-            Notice::UnknownKey(name) | Notice::UnknownVariable(name) => Some(name),
+            Notice::UnknownKey(name)
+            | Notice::UnknownVariable(name)
+            | Notice::Ignored { setting: name, .. } => Some(name),
             _ => None,
         }
     }

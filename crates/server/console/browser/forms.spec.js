@@ -51,6 +51,16 @@ test("a second Save succeeds and writes nothing", async ({ page }) => {
   }
 });
 
+test("a second Save of a new key does not undo its deletion", async ({ page }) => {
+  await open(page, "edit", { prefix: "once" });
+  await press(page, "Review");
+  const sendAgain = await submit(page, "Save");
+  await expect(page.getByText("The value is empty.").first()).toBeVisible();
+
+  cluster.ctl("del", "once");
+  expect([(await sendAgain()).status(), keys("once")]).toEqual([409, []]);
+});
+
 test("a key whose lease ends during the edit becomes permanent only on request", async ({ page }) => {
   const lease = grant();
   cluster.ctl("put", "session", "old", `--lease=${lease}`);
@@ -98,6 +108,7 @@ test("Delete all deletes no key that is newer than its question", async ({ page 
 
     await expect(page.getByRole("status")).toHaveText("Done.");
     await expect(page.getByRole("link", { name: "Undo" })).toHaveAttribute("href", undo);
+    await expect(page.locator("#newer")).toContainText("still there");
     expect(keys("jobs/")).toEqual(["jobs/1", "jobs/4"]);
   }
 });
@@ -139,6 +150,7 @@ test("a restore leaves a lock to its holder unless the visitor includes it", asy
 test("a lease is revoked only with the keys that its question has counted", async ({ page }) => {
   const id = grant();
   cluster.ctl("put", "held/1", "", `--lease=${id}`);
+  cluster.ctl("put", "held/2", "");
   await open(page, "confirm", { action: "revoke", id });
   await expect(page.getByText("Keys that are deleted with it: 1.")).toBeVisible();
 

@@ -293,7 +293,7 @@ async fn cross_origin(
         // A browser adds the cookie, the certificate and the password of the user to the requests of any page, and `*` has chosen
         // none.
         let is_chosen = allowed.as_ref().is_some_and(|allowed| allowed != "*");
-        if !is_chosen && !is_own_page(&request) {
+        if !is_chosen && page_guard::is_of_page(headers) && !is_own_page(&request) {
             request.headers_mut().remove(header::COOKIE);
             if request.headers().get(header::AUTHORIZATION).is_some_and(is_password) {
                 request.headers_mut().remove(header::AUTHORIZATION);

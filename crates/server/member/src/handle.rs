@@ -43,6 +43,10 @@ use crate::requests::submissions::submit;
 use crate::requests::timeout::Wait;
 use crate::status::{NodeStatus, SharedStatus};
 
+/// How many request timeouts a large reply may take. Clients repeat a query that times out, and its
+/// reply would then cross a thin link again.
+const LARGE_REPLY_TIMEOUTS: u32 = 8;
+
 /// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
 const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);
 
@@ -308,7 +312,12 @@ impl MemberHandle {
         query: Query,
     ) -> Result<QueryReply, RequestError> {
         let request = self.next_request_id();
-        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
+        let may_be_large =
+            matches!(query, Query::Leases | Query::TimeToLive { with_keys: true, .. });
+        let has_leader = self.status().leader != 0;
+        let timeouts = if may_be_large && has_leader { LARGE_REPLY_TIMEOUTS } else { 1 };
+
+        let (reply, receiver) = ReplySender::new(timeouts * self.config().raft.request_timeout());
         let query = query.in_keyspace(self.keyspace);
         let query = ApplierMessage::Query { request, principal, query, reply };
         submit(&self.core, CoreInput::Applier(query));

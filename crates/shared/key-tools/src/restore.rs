@@ -127,13 +127,13 @@ impl Restore {
     }
 
     /// Leaves a key to the client that has its lease. Whoever names a single key means that key.
-    fn spare_leased(&self, step: Step) -> Step {
+    fn spare_leased(&self, step: Step, earlier_lease: i64) -> Step {
         let current_lease = step.current.as_ref().map_or(0, |kv| kv.lease);
         let is_leased = match step.kind {
             Kind::Change | Kind::Delete => current_lease != 0 && step.lease != current_lease,
             // The key of a lock or an election ends with the ID of its lease.
             Kind::Create => {
-                step.lease != 0 && step.key.ends_with(format!("/{:x}", step.lease).as_bytes())
+                earlier_lease != 0 && step.key.ends_with(format!("/{earlier_lease:x}").as_bytes())
             }
             Kind::Skip | Kind::Keep | Kind::Leased => false,
         };
@@ -165,8 +165,9 @@ impl<S: Store> Plan<'_, S> {
         let lease = |pair: &Pair| pair.old.as_ref().map_or(0, |kv| kv.lease);
         self.leases.look_up(pairs.iter().map(lease).collect()).await?;
         let steps = pairs.into_iter().filter_map(|pair| {
-            let lease_lives = self.leases.lives(lease(&pair));
-            self.restore.step(pair, lease_lives).map(|step| self.restore.spare_leased(step))
+            let earlier_lease = lease(&pair);
+            let step = self.restore.step(pair, self.leases.lives(earlier_lease))?;
+            Some(self.restore.spare_leased(step, earlier_lease))
         });
         Ok((keys > 0).then(|| steps.collect()))
     }

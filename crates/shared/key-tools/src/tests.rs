@@ -338,6 +338,21 @@ async fn a_restore_leaves_locks_and_other_leased_keys_to_their_clients() {
 }
 
 #[tokio::test]
+async fn a_lock_whose_lease_has_ended_does_not_return_as_a_permanent_key() {
+    let model = Model::default();
+    let good = model.data().commit([put("lock/a", "", 0xa), put("service", "a", 0xa)]);
+    let preview_revision = model.data().commit(["lock/a", "service"].map(delete));
+
+    let keys = Selection::Prefix(Bytes::new());
+    let restore =
+        Restore { keys, preview_revision, allows_permanent: true, includes_leased: false };
+    let (_, writes) = model.plan_restore(restore, good).await;
+
+    assert_eq!(model.write(&writes).await.1, Ok(()));
+    assert_eq!(model.contents(), "service=a@0");
+}
+
+#[tokio::test]
 async fn the_same_writes_succeed_again_but_revive_no_key_that_was_deleted_since() {
     let model = Model::default();
     let keys = Selection::Prefix(Bytes::new());

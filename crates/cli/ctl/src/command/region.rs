@@ -36,11 +36,12 @@ impl Region {
         let output = regions::output(context)?;
         match self {
             Region::Status => {
-                let (context, credentials) = context.without_login()?;
-                let ask = first_response(&context, async |cluster| {
+                let context = &context.with_password_asked()?;
+                let (anonymous, credentials) = context.without_login()?;
+                let ask = first_response(&anonymous, async |cluster| {
                     cluster.region_status(credentials.clone()).await
                 });
-                print_status(output, &ask.await?.1)
+                print_status(output, &regions::with_health(context, ask.await?.1).await?)
             }
             Region::Prefer { region, .. } => {
                 let region = region.unwrap_or_default();

@@ -37,14 +37,10 @@ fn listens(host: &str, port: u16) -> io::Result<bool> {
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECT_WAIT_MAX) {
             Ok(_) => return Ok(true),
-            Err(error) if shows_absence(&error) => {}
+            // A firewall also says that a machine is unreachable, so only this counts.
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
             Err(error) => result = Err(error),
         }
     }
     result
-}
-
-/// The machine has no such port, or its network has no such machine.
-fn shows_absence(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable)
 }

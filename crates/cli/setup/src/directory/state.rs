@@ -213,6 +213,7 @@ impl State {
             token: self.token.clone(),
             generation: self.generation,
             needs_backup: self.awaits_restore,
+            restores_count: self.former_tokens.len() as u64,
             own: member.clone(),
             members: self.members.clone(),
             backup_store: format!("{}/{folder}", self.backup_store.trim_end_matches('/')),

@@ -40,7 +40,7 @@ impl KeyspaceApi {
         }
 
         let settings = &self.config().auth;
-        let Some(tenancy) = &self.tenancy else { return settings.is_required };
+        let Some(tenancy) = &self.tenancy else { return is_required(settings) };
         let has_default_auth = self.store.inspect_cluster(|it| it.tables.auth.is_enabled);
         is_tenant_closed(&tenancy.name, has_default_auth, settings)
     }
@@ -125,9 +125,14 @@ impl KeyspaceApi {
     }
 }
 
+/// A password for root would be of no use to a cluster that is open.
+fn is_required(settings: &AuthSettings) -> bool {
+    settings.is_required || settings.root_password_file.is_some()
+}
+
 /// Whether a tenant without authentication is closed.
 fn is_tenant_closed(name: &str, has_default_auth: bool, settings: &AuthSettings) -> bool {
-    (has_default_auth || settings.is_required)
+    (has_default_auth || is_required(settings))
         && !settings.open_keyspaces.iter().any(|open| open == name)
 }
 

@@ -16,7 +16,7 @@ use crate::caller::{Connection, RemoteAddress, WayIn};
 use crate::limits::memory_budget::MemoryBudget;
 use crate::{Caller, EtcdError, KeyspaceApi};
 
-/// The pause before the next attempt. The file may appear later, as a secret of Kubernetes does.
+/// The pause between two checks. The file may appear later, as a secret of Kubernetes does.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -36,16 +36,21 @@ impl From<EtcdError> for EnableError {
 }
 
 impl KeyspaceApi {
-    /// Returns once the keyspace is not closed. Members that do this at the same time disturb
-    /// each other, but the last one to delete `root` succeeds.
+    /// Acts whenever the keyspace is closed. Members that do this at the same time disturb each
+    /// other, but the last one to delete `root` succeeds.
     pub async fn create_first_root(self: Arc<Self>) {
         let Some(path) = self.config().auth.root_password_file.clone() else { return };
 
-        while self.is_closed() {
-            let Err(error) = self.enable_with_password(&path).await else { return };
+        loop {
+            let enabled = match self.is_closed() {
+                true => self.enable_with_password(&path).await,
+                false => Ok(()),
+            };
 
             tokio::time::sleep(RETRY_PAUSE).await;
-            if self.is_closed() {
+            if let Err(error) = enabled
+                && self.is_closed()
+            {
                 tracing::warn!("failed to enable authentication: {}", config::chain(&error));
             }
         }

@@ -23,6 +23,8 @@ use super::source::Source;
 use crate::arguments::{Arguments, BadArguments};
 
 const BILLION: u64 = 1_000_000_000;
+/// Thousands of such restores leave a revision far from overflowing.
+const BUMP_LIMIT: u64 = 1 << 48;
 const DEFAULT: RevisionBump = RevisionBump(NonZeroU64::new(BILLION));
 
 /// Clients may have seen so many revisions after the last backup of their cluster.
@@ -34,8 +36,11 @@ pub(super) fn requested(
     arguments: &Arguments,
     source: &Source,
 ) -> Result<RevisionBump, BadArguments> {
-    let amount: u32 = arguments.number("bump-revision", "a number below 2^32")?;
-    let given = RevisionBump(NonZeroU64::new(amount.into()));
+    let amount: u64 = arguments.number("bump-revision", "a number below 2^48")?;
+    if amount >= BUMP_LIMIT {
+        return Err(BadArguments("--bump-revision must be a number below 2^48".to_owned()));
+    }
+    let given = RevisionBump(NonZeroU64::new(amount));
 
     let is_store = matches!(source, Source::Archive(_));
     let takes_default = arguments.get("bump-revision").is_none() && !arguments.is_on("follow");

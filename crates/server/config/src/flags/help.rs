@@ -15,8 +15,8 @@ pub fn usage(program: Program) -> String {
          {name} --version\n    Print the version.\n\n  \
          {name} -h | --help\n    Print every flag.\n\n  \
          {name} --config-file FILE\n    \
-         Start a member with the settings of a YAML or JSON file; flags and variables are then\n    \
-         ignored.\n\n  \
+         Start a member with the settings of a YAML or JSON file; other flags of etcd are then\n    \
+         ignored, and those of MetaStore are errors.\n\n  \
          {name} setup -h\n    \
          Set up a cluster with TLS, authentication, encryption and backups.\n\n  \
          {name} config check | config show [flags]\n    \

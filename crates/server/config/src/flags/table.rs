@@ -239,7 +239,7 @@ const AUTH: &[Flag] = &[
     works("auth-token-ttl", Uint, "300", "Seconds for which a simple token is valid after its last use."),
     reloaded("require-auth", Bool, "false", "Close each keyspace that has no authentication, as if the keyspace default had it on. Only the roots of default, or the certificate root, and the certificates that are registered with the keyspace may use it."),
     reloaded("open-keyspaces", Texts, "", "Tenants that everybody may use while they have no authentication, although the cluster requires it."),
-    works("root-password-file", Text, "", "File with a password. If a member with --require-auth starts and finds authentication off, it creates the user root with that password, and enables authentication."),
+    works("root-password-file", Text, "", "File with a password. Whenever authentication is off, the member creates the user root with that password, and enables authentication. It implies --require-auth."),
 ];
 
 #[rustfmt::skip]

@@ -43,7 +43,7 @@ pub struct AuthSettings {
     pub is_required: bool,
     /// The tenants that need no authentication although the cluster requires it.
     pub open_keyspaces: Vec<String>,
-    /// With it, a member enables the authentication that is required and missing.
+    /// With it, a member requires authentication, and enables it whenever it is off.
     pub root_password_file: Option<PathBuf>,
 }
 

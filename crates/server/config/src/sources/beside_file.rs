@@ -8,12 +8,25 @@ use super::arguments::Arguments;
 use super::environment::{COMMAND_LINE_ONLY, PREFIXES, Variables, flag_of};
 use crate::error::InvalidConfig;
 use crate::flags::{self, Flag};
+use crate::notice::Notice;
+use crate::settings::Settings;
 
 /// Another variable with `ETCD_`, such as `ETCD_REGION`, may belong to another program.
 const PROTECTIONS: [&str; 3] = ["encryption-", "require-auth", "audit-log"];
 
-/// Rejects the first setting of MetaStore that the file would override.
-pub(crate) fn check(arguments: &Arguments, variables: &Variables) -> Result<(), InvalidConfig> {
+/// Rejects the first setting of MetaStore that the file would override, and notes the variables
+/// that may be misspellings of one.
+pub(crate) fn check(
+    arguments: &Arguments,
+    variables: &Variables,
+    given: &mut Settings,
+) -> Result<(), InvalidConfig> {
+    for (name, _) in variables {
+        if name.starts_with(PREFIXES[0]) && own_flag(name).is_none() {
+            given.note(Notice::UnknownVariable(name.clone()));
+        }
+    }
+
     let own_flags =
         arguments.iter().filter_map(|(name, _)| flags::find(name)).filter(|it| is_own(it));
     let own_flags = own_flags.map(|flag| (format!("--{}", flag.name), flag));

@@ -199,8 +199,11 @@ impl Action {
     /// The result of [`Action::run`], if `problem` only means that the change has been made.
     pub(crate) async fn earlier_result(self, visit: &Visit, problem: &Problem) -> Option<Markup> {
         let is_made = match self {
-            // A deletion finds its earlier result itself.
-            Action::Delete | Action::DeletePrefix => false,
+            // A deletion finds its earlier result itself, unless the history is compacted.
+            Action::Delete => false,
+            Action::DeletePrefix => {
+                listing::count(visit, &visit.bytes("key"), false).await.ok()? == 0
+            }
             Action::Revoke => !visit.has_lease(visit.id().ok()?.cast_signed()).await.ok()?,
             Action::Compact => matches!(problem, Problem::Api(EtcdError::Compacted)),
             Action::Add => return added_earlier(visit, &Members::ask(visit).await.ok()?),
@@ -301,14 +304,14 @@ async fn seen_count(visit: &Visit) -> Result<i64> {
     }
 }
 
-/// Fails if the lease has a key that was created after the question. Clients may reuse an ID.
+/// Fails if the lease has a key that was written after the question, which may have attached it.
 async fn check_keys_of_lease(visit: &Visit) -> Result<()> {
     let seen = revision(visit)?;
 
     for key in leases::find(visit).await?.keys {
         let read =
             pb::RangeRequest { key, keys_only: true, serializable: true, ..Default::default() };
-        if visit.range(read).await?.kvs.iter().any(|kv| kv.create_revision > seen) {
+        if visit.range(read).await?.kvs.iter().any(|kv| kv.mod_revision > seen) {
             return Err(outdated(visit));
         }
     }

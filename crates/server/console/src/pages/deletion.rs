@@ -24,7 +24,13 @@ pub(super) async fn run(visit: &Visit, keys: &Selection, seen: i64) -> Result<Ma
     };
 
     match deleted_at {
-        Some(revision) => Ok(links(visit, keys, revision)),
+        Some(revision) => Ok(html! {
+            @if !outcome.succeeded { p #newer .notice { (visit.t(
+                "What you have seen was deleted earlier. What was written after that is still there.",
+                "您看到的内容此前已被删除。之后写入的内容仍然存在。",
+            )) } }
+            (links(visit, keys, revision))
+        }),
         None if outcome.succeeded => Ok(html! {}),
         None => Err(Problem::refused(match keys {
             Selection::Key(_) => visit.t(

@@ -11,6 +11,8 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
+use key_tools::deletions::emptied_at;
+use key_tools::store::Selection;
 use maud::{Markup, html};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -168,6 +170,10 @@ async fn review_or_save(
     let (key, value) = (Bytes::from(unescape(&draft.key)), draft.value(visit)?);
     let is_saving = visit.text("step") == "save" && !is_converted;
     if is_saving {
+        if draft.base == 0 {
+            check_not_deleted(visit, &key).await?;
+        }
+
         // The key keeps its lease.
         let put = pb::PutRequest {
             key: key.clone(),
@@ -218,6 +224,18 @@ async fn review_or_save(
         (command.show(visit))
     };
     Ok(Some(Review { problem, difference: Some(difference) }))
+}
+
+/// A new key that was deleted after the form was shown may be the result of that very form.
+async fn check_not_deleted(visit: &Visit, key: &Bytes) -> Result<()> {
+    let Some(seen) = visit.number("seen")? else { return Ok(()) };
+    let why = visit.t(
+        "This key was created and deleted meanwhile. Nothing was saved. Review your text to create it again.",
+        "此键在此期间被创建后又被删除。未保存任何内容。如需重新创建，请再次预览。",
+    );
+
+    let deleted_at = emptied_at(visit, &Selection::Key(key.clone()), seen).await?;
+    deleted_at.map_or(Ok(()), |_| Err(Problem::refused(why)))
 }
 
 fn damage_warning(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
@@ -290,6 +308,7 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
             (layout::proof(visit))
             input type="hidden" name="written" value=(draft.notation.name());
             input type="hidden" name="base" value=(draft.base);
+            input type="hidden" name="seen" value=(visit.api.header().revision);
             input type="hidden" name="leased" value=(if draft.had_lease { "yes" } else { "no" });
             div.fields {
                 label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[visit.has("key")] autofocus[!visit.has("key")]; }

@@ -1,5 +1,6 @@
 //! The page for a [`Problem`], with the ways out of it.
 
+use api::EtcdError;
 use axum::response::Response;
 use maud::html;
 
@@ -21,6 +22,11 @@ pub(crate) fn page(visit: &Visit, problem: &Problem) -> Response {
         h1 { (title) }
         p.notice.bad role="alert" { @if is_wait { (manual::linked(visit, &text, &[])) } @else { (text) } }
         p.actions {
+            // A closed tenant serves the roots of `default`, who log in there.
+            @if matches!(problem, Problem::Api(EtcdError::TenantClosed)) {
+                @let next = visit.link_here(&[]).split_off(visit.arrival.root.len());
+                a.button href=(visit.url("login", [("next", next.as_str())])) { (visit.t("Log in", "登录")) }
+            }
             @if problem.status().is_server_error() {
                 a.button href=(visit.link_here(&[])) { (visit.t("Try again", "重试")) }
             }

@@ -117,7 +117,7 @@ impl Visit {
         // With a quorum, this member has just learned of all keyspaces.
         self.api = self.cluster.route(&mut self.caller)?;
         let config = self.api.config();
-        let is_secured = self.api.is_auth_enabled() || config.client_tls.requires_certificates();
+        let is_secured = self.api.is_secured() || config.client_tls.requires_certificates();
         if is_secured && Access::of(&config) == Access::Unsecured && !self.arrival.is_relayed {
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,

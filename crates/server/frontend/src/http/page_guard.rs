@@ -141,7 +141,7 @@ impl PageGuard {
 
 /// Many WebSocket libraries send an `Origin` too. A page cannot choose the `User-Agent` of a
 /// WebSocket.
-fn is_of_page(headers: &HeaderMap) -> bool {
+pub(super) fn is_of_page(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT);
     let is_browser = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
 

@@ -117,7 +117,7 @@ async fn open(
     let mut caller =
         caller.ok_or_else(|| Problem::internal("the connection of the request is unknown"))?;
     let api = services.cluster().route_when_known(&mut caller).await.map_err(Status::from)?;
-    if access == Access::Refused || (access == Access::WithoutUsers && api.is_auth_enabled()) {
+    if access == Access::Refused || (access == Access::WithoutUsers && api.is_secured()) {
         return Err(Problem::forbidden(
             "this member is secured: start it with --enable-rest=on to allow these requests",
         ));

@@ -54,14 +54,14 @@ fn check(loaded: &Loaded) -> Outcome {
     }
 }
 
-/// A member starts with an unknown name, as etcd does, but it is probably a misspelt setting.
+/// A member starts without these settings, as etcd does, but each is probably a mistake.
 fn check_names(notices: &[Notice]) -> anyhow::Result<()> {
-    let unknown: Vec<&str> = notices.iter().filter_map(Notice::unknown_name).collect();
+    let ignored: Vec<&str> = notices.iter().filter_map(Notice::ignored_name).collect();
 
     anyhow::ensure!(
-        unknown.is_empty(),
-        "a member would ignore these unknown settings; correct or remove them: {}",
-        unknown.join(", ")
+        ignored.is_empty(),
+        "a member would ignore these settings; correct or remove them: {}",
+        ignored.join(", ")
     );
     Ok(())
 }

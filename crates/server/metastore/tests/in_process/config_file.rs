@@ -159,6 +159,12 @@ fn an_unknown_name_fails_the_check_and_stops_no_member() {
             "backup_store, client-transport-security.certfile",
         ),
         (&["check"], &[("ETCD_BACKUP_STOR", "canary")], "ETCD_BACKUP_STOR"),
+        (&["check"], &[("ETCD_REQUIRE_AUTH", "canary")], "ETCD_REQUIRE_AUTH"),
+        (
+            &["check", "--config-file", path],
+            &[("METASTORE_ENCRYPTON", "canary")],
+            "METASTORE_ENCRYPTON, backup_store, client-transport-security.certfile",
+        ),
     ] {
         let (stdout, stderr, code) = command(words, variables);
 

@@ -43,6 +43,10 @@ impl Session {
         Err(Failure::error(message).advise("Compare `member list` at each endpoint. Correct `--endpoints`, or stop the wrong cluster."))
     }
 
+    pub(super) fn context(&self) -> &Context {
+        &self.context
+    }
+
     pub(super) fn member(&self) -> &Cluster {
         &self.member
     }

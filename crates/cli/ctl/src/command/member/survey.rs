@@ -9,13 +9,14 @@ use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest};
 use plans::members::{Fault, Member, Role, Wanted};
 
 use super::session::Session;
-use crate::regions::first_response;
+use crate::regions::{first_response, with_health};
 
 /// The current members, with their roles and health.
 pub(super) async fn current(session: &mut Session) -> Result<plans::members::Cluster, Failure> {
     let listed = session.members().await?;
     let cluster = session.member();
     let status = or_default(cluster.region_status(None).await)?;
+    let status = with_health(session.context(), status).await?;
     let alarms = match needs_alarms(&status.members) {
         true => cluster.call(pb::AlarmRequest::default()).await?.alarms,
         false => Vec::new(),

@@ -21,6 +21,9 @@ use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use crate::caller::RequestNotes;
 use crate::{Caller, EtcdError, KeyspaceApi, List, PartialReply, Reply, Result, mismatched};
 
+/// The key that `endpoint health` reads.
+const HEALTH_KEY: &str = "health";
+
 /// A tenant deletes more keys in steps of this many, which take a few milliseconds each.
 const DELETED_KEYS_PER_STEP: u32 = 4096;
 
@@ -61,7 +64,14 @@ impl KeyspaceApi {
         if !range.serializable {
             self.read_barrier(caller).await?;
         }
-        let range = self.authorize(caller, range).await?;
+        let is_health_check = range.key == HEALTH_KEY;
+        let range = self.authorize(caller, range).await.map_err(|error| match error {
+            // `endpoint health` takes only etcd's own rejection for a success.
+            EtcdError::TenantClosed | EtcdError::DefaultClosed if is_health_check => {
+                EtcdError::PermissionDenied
+            }
+            error => error,
+        })?;
         let (outcome, unread) = self.read(caller, &range).await?;
         self.recheck_permission(&range)?;
         METRICS.requests.ranges.inc();

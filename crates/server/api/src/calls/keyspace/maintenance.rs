@@ -38,6 +38,20 @@ impl KeyspaceApi {
         caller: &Caller,
         request: AlarmRequest,
     ) -> Result<Reply<Vec<AlarmMember>>> {
+        // Health checks list the alarms, and a closed keyspace serves those to everybody.
+        if request.action == AlarmAction::Get as i32
+            && self.is_closed()
+            && self.identify_now(caller).is_err()
+        {
+            self.check_route(caller)?;
+            self.check_rate(&state::command::Principal::Client(None))?;
+            self.store.read_barrier().await?;
+
+            let mut alarms = self.store.alarms();
+            alarms.retain(|active| [0, active.alarm.number()].contains(&request.alarm));
+            return Ok(self.reply(alarms));
+        }
+
         let request_bytes = request.encoded_len();
         let AlarmRequest { action, member_id: member, alarm } = request;
         let alarm = Operation::Alarm(Alarm { action, member, alarm, is_disk: false });
