@@ -63,6 +63,14 @@ install_from stale
 client stale shop
 as stale/clients/shop put /shop/a 2
 
+: A merge names a client that one copy has revoked, and another has renewed.
+cp -a prod revoking
+cp -a prod renewing
+metastore setup revoke ~/revoking three
+metastore setup revoke ~/renewing three
+client renewing three
+metastore setup merge ~/revoking ~/renewing | contains 'one copy has revoked three'
+
 : It revokes a client that only the lost copy knew.
 metastore setup merge ~/stale ~/copy/clients/three/client.crt
 cp stale/cluster.json older.json
@@ -100,4 +108,12 @@ rejects 'valid again' metastore setup install ~/unrevoked.member --directory ~/e
 rejects 'still serves' metastore setup cluster ~/other m1=10.0.0.2 --restore --assume-stopped
 metastore setup cluster ~/other m1=10.0.1.1
 rejects 'may still run' metastore setup cluster ~/other m1=10.0.0.2 --restore
-metastore setup cluster ~/other m1=10.0.0.2 --restore --assume-stopped
+metastore setup cluster ~/other m1=10.0.0.1 --restore --assume-stopped
+
+: Each restore skips further revisions, because it may have the backup of the one before.
+contains '"restores_count": 1' <other/m1.member
+sed -i 's/"restores_count": 1/"restores_count": 5/' other/m1.member
+metastorectl --context default --endpoints 10.0.0.1:2379 --cacert stale/root/ca.crt \
+    --cert stale/root/client.crt --key stale/root/client.key snapshot save saved.db
+metastore setup install ~/other/m1.member --directory ~/restored --no-start --from ~/saved.db |
+    contains 'jump by 5000000000'

@@ -124,7 +124,8 @@ mod tests {
                     &format!("{}{{store=\"{store}\",store_id=\"{id}\"}} {value}", super::WRITER);
             }
 
-            let mut report = Report { metrics: Metrics::parse(&text), ..Report::default() };
+            let name = format!("m{id}");
+            let mut report = Report { name, metrics: Metrics::parse(&text), ..Report::default() };
             let listed = |id| RegionMember { id, name: format!("m{id}"), ..Default::default() };
             report.cluster.members = [1, 2].map(listed).into();
             report

@@ -28,7 +28,9 @@ fn a_closed_keyspace_serves_a_stranger_only_health_checks() {
 
     for (keyspace, remedy) in [("default", "restore the data"), ("shop", "--open-keyspaces")] {
         let others = testkit::block_on(others_than(remedy, &member, keyspace));
-        assert_eq!(others, ["/etcdserverpb.Auth/Authenticate"], "it finds no authentication");
+        // A login finds no authentication, and health checks list the alarms.
+        let served = ["/etcdserverpb.Auth/Authenticate", "/etcdserverpb.Maintenance/Alarm"];
+        assert_eq!(others, served);
     }
 
     for path in ["/health", "/livez", "/readyz"] {
@@ -58,5 +60,7 @@ async fn others_than(text: &str, member: &Member, keyspace: &'static str) -> Vec
             others.push(path);
         }
     }
+
+    others.sort();
     others
 }

@@ -56,6 +56,32 @@ fn a_tenant_without_users_is_closed_however_it_came_about() {
         tenant.with("--user=ada:secret").fails("get card", CLOSED);
         tenant.with("--user=root:of-tenant").fails("get card", "authentication failed");
         tenant.with(HOST).ok("put card 2");
+        tenant.ok("endpoint health");
+    }
+
+    let in_new = "x-metastore-keyspace: new\r\n";
+    let (_, response) = http1::send(members[0].client_port, "GET /kv/card", in_new, "");
+    assert!(response.contains("--enable-rest=on"), "{response}");
+}
+
+#[test]
+fn a_member_with_the_password_of_root_is_never_open() {
+    let mut member = setup(metastore()).flags(["--root-password-file=password"]).build();
+    member.serve();
+    let members = [member];
+    let ctl = Ctl::new(&members);
+    ctl.fails("put card 1", "--require-auth");
+
+    std::fs::write(members[0].folder().join("password"), "\u{feff}secret\r\n").expect("written");
+    let root = ctl.with("--user=root:secret");
+    for _ in 0..2 {
+        until("authentication is on", async || {
+            let error = ctl.run("put card 1").expect_err("it has no login");
+            error.contains("user name is empty").then_some(())
+        });
+
+        root.ok("put card 2");
+        root.ok("auth disable");
     }
 }
 
@@ -76,7 +102,7 @@ fn the_console_shows_a_closed_tenant_while_a_root_of_default_is_logged_in() {
     expect(&browser.get(page), 200, &["4111"]);
 
     expect(&browser.post("/ui/logout", ""), 303, &[]);
-    expect(&browser.get(page), 403, &["--open-keyspaces"]);
+    expect(&browser.get(page), 403, &["--open-keyspaces", "login?next=key"]);
 }
 
 #[test]

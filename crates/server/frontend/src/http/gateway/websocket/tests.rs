@@ -104,13 +104,15 @@ async fn a_page_sends_its_token_as_a_protocol_or_as_a_cookie() {
     let login = r#"{"name":"root","password":"r"}"#;
     let login = post(&member, "auth/authenticate", login).await.1;
     let token = login["token"].as_str().expect("a token");
+    let browser = "User-Agent: Mozilla/5.0\r\n";
     for (headers, is_allowed) in [
         (String::new(), false),
         ("Sec-WebSocket-Protocol: Bearer, nonsense\r\n".to_owned(), false),
         (format!("Sec-WebSocket-Protocol: Bearer, {token}\r\n"), true),
         (format!("Cookie: a=b; token={token}\r\n"), true),
         (format!("Origin: http://a\r\nCookie: token={token}\r\n"), true),
-        (format!("Origin: http://elsewhere\r\nCookie: token={token}\r\n"), false),
+        (format!("Origin: http://elsewhere\r\nCookie: token={token}\r\n"), true),
+        (format!("Origin: http://elsewhere\r\n{browser}Cookie: token={token}\r\n"), false),
     ] {
         let mut socket = open(&member, "kv/range", &headers).await;
         socket.send(Message::text(r#"{"key":"YQ=="}"#)).await.expect("open");
