@@ -511,6 +511,10 @@
 # Tenants that everybody may use while they have no authentication, although the cluster requires it.
 #open-keyspaces: ""
 
+# File with a password. Whenever authentication is off, the member creates the user root with that
+# password, and enables authentication. It implies --require-auth.
+#root-password-file: ""
+
 # --- Audit log ------------------------------------------------------------
 
 # File that records who did what. Without it, there is no audit log.
