@@ -123,7 +123,7 @@ fn values_reach_the_pods_unchanged() {
     }
     assert_eq!(pod["topologySpreadConstraints"][0]["labelSelector"], set["spec"]["selector"]);
     for container in [&pod["initContainers"][0], &pod["containers"][0]] {
-        assert_eq!(container["env"][1], values["env"][0]);
+        assert_eq!(container["env"][2], values["env"][0]);
         assert_eq!(container["envFrom"], values["envFrom"]);
         let command = container["command"].as_array().expect("a list");
         assert!(command.contains(&json!("--engine=rocksdb")), "{command:?}");

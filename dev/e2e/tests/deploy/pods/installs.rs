@@ -30,6 +30,7 @@ fn the_root_password_comes_from_a_secret() {
 
         // No hook runs when the pods return without their volumes.
         release.controller.lose_volumes(&[0, 1, 2]);
+        release.controller.pending.clear();
         release.controller.until("the empty cluster has authentication", |_| {
             let error = Client::Anonymous.ctl(0, "put planted 1").expect_err("it has no login");
             error.contains("user name is empty")
