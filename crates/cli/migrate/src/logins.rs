@@ -9,13 +9,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::calls::Call;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input;
 use ctl_core::keyspaces::DEFAULT;
 use metastore_client::{Client, Config, Reason};
-
-use super::alarm::{FOLLOWING, has_alarm};
+use metastore_proto::etcdserverpb as pb;
 
 /// How long a request waits for a limit on the rate of requests, which the command shares with the clients of a keyspace.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(120);
@@ -88,8 +88,10 @@ impl TargetLogins {
     /// The settings that the target accepts now: it gets its users with its first data.
     pub(super) async fn choose(&self) -> Config {
         let Some(host) = &self.host else { return self.first.clone() };
-        let probe =
-            async { has_alarm(&Client::connect(self.first.clone()).await?, FOLLOWING).await };
+        // Only a root may list the users.
+        let probe = async {
+            pb::AuthUserListRequest {}.send_to(&Client::connect(self.first.clone()).await?).await
+        };
         match probe.await.map_err(Failure::from) {
             Err(failure) if is_of_login(&failure) => host.clone(),
             _ => self.first.clone(),
