@@ -2,9 +2,10 @@
 //! of the Helm chart do.
 //!
 //! Such a rollout waits for each member to be healthy before it stops the next, so it may repair a
-//! member before it depends on it. It repairs no connection between members that run.
+//! member before it depends on it. It repairs no connection between members that run, and makes no
+//! room on a disk: a member without room is ready, since it serves reads.
 
-use crate::members::{Cluster, Member, Role, Wanted};
+use crate::members::{Cluster, Fault, Member, Role, Wanted};
 use crate::stops::{Remainder, without};
 
 /// The first member whose restart is not safe.
@@ -41,11 +42,11 @@ pub fn first_unsafe_restart<'a>(
     None
 }
 
-/// Makes a healthy voter of a member. One that did not run is expected to reach all others.
+/// Makes a running voter of a member. One that did not run is expected to reach all others.
 fn restart(cluster: &mut Cluster, id: u64, entry: &Wanted) {
     if let Some(member) = cluster.members.iter_mut().find(|it| it.id == id && it.is_running()) {
         member.role = Role::Voter;
-        member.fault = None;
+        member.fault.take_if(|it| *it != Fault::CannotStore);
         return;
     }
 
@@ -75,6 +76,7 @@ mod tests {
             ("dvv", 3, Some(3)),
             ("vbv", 3, Some(3)),
             ("nvv", 3, Some(3)),
+            ("vvn", 3, Some(2)),
             ("vvd", 3, None),
             ("dvvvv", 5, None),
             ("dvvdv", 5, Some(5)),
