@@ -124,6 +124,11 @@ fn play_on(kind: &str, script: &str, mut shell: Command) {
         fs::write(folder.path().join(name), text).expect("write a script");
     }
 
+    // `config check` would reject the variables of the tests as unknown settings.
+    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("METASTORE_")) {
+        shell.env_remove(name);
+    }
+
     shell
         .args(["-c", r#"exec unshare --net --mount --pid --mount-proc --kill-child bash -c "$0""#]);
     shell.arg(format!(r#". "$HERE/machines.sh"; . "$HERE/{script}""#));

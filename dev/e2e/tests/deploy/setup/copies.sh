@@ -113,7 +113,6 @@ metastore setup cluster ~/other m1=10.0.0.1 --restore --assume-stopped
 : Each restore skips further revisions, because it may have the backup of the one before.
 contains '"restores_count": 1' <other/m1.member
 sed -i 's/"restores_count": 1/"restores_count": 5/' other/m1.member
-metastorectl --context default --endpoints 10.0.0.1:2379 --cacert stale/clients/root/ca.crt \
-    --cert stale/clients/root/client.crt --key stale/clients/root/client.key snapshot save saved.db
+as stale/clients/root snapshot save ~/saved.db
 metastore setup install ~/other/m1.member --directory ~/restored --no-start --from ~/saved.db |
     contains 'jump by 5000000000'

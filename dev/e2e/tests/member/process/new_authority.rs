@@ -92,6 +92,29 @@ async fn send_requests(clients: Vec<KvClient<Channel>>, is_done: &AtomicBool) ->
     }
 }
 
+/// Makes a change while a client sends requests, none of which may fail.
+fn during_requests(urls: &[String], folder: &Path, client: &str, change: impl FnOnce()) {
+    let is_done = &AtomicBool::new(false);
+
+    std::thread::scope(|scope| {
+        let (connected, connecting) = mpsc::channel();
+        let end = EndOfRequests(is_done);
+        let requests = scope.spawn(move || {
+            block_on(async {
+                let clients = connect(urls, folder, client, CONNECTIONS).await;
+                connected.send(()).expect("the test waits for it");
+                send_requests(clients, is_done).await
+            })
+        });
+        connecting.recv().expect("all connect");
+
+        change();
+
+        drop(end);
+        assert!(requests.join().expect("no request failed") >= CONNECTIONS);
+    });
+}
+
 /// Replaces the authorities that everybody trusts.
 fn trust(folder: &Path, names: &[&str]) {
     let read = |name: &&str| std::fs::read_to_string(folder.join(name)).expect("written before");
@@ -110,35 +133,26 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
     let mut cluster = start_cluster(folder);
     let urls: Vec<String> = cluster.iter().map(Member::client_url).collect();
 
-    let is_done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let (connected, connecting) = mpsc::channel();
-        let (members, is_done) = (&urls, &is_done);
-        let end = EndOfRequests(is_done);
-        let requests = scope.spawn(move || {
-            block_on(async {
-                let clients = connect(members, folder, "alice", CONNECTIONS).await;
-                connected.send(()).expect("the test waits for it");
-                send_requests(clients, is_done).await
-            })
-        });
-        connecting.recv().expect("all connect");
+    during_requests(&urls, folder, "alice", || {
         let new = Authority::new(folder, "new");
         trust(folder, &["old.pem", "new.pem"]);
         wait_for_change(&cluster);
+
         new.sign("member");
         new.sign("bob");
         wait_for_change(&cluster);
         block_on(async {
             for client in ["alice", "bob"] {
-                let clients = connect(members, folder, client, 3).await;
+                let clients = connect(&urls, folder, client, 3).await;
                 send_requests(clients, &AtomicBool::new(true)).await;
             }
         });
+    });
+
+    // The last step would close the connections of alice.
+    during_requests(&urls, folder, "bob", || {
         trust(folder, &["new.pem"]);
         wait_for_change(&cluster);
-        drop(end);
-        assert!(requests.join().expect("no request failed") >= CONNECTIONS);
     });
 
     // The old authority has no say any more, neither with clients nor between members.

@@ -55,7 +55,7 @@ fn long_commands_show_a_line_that_leaves_no_trace() {
 
     check("import < lines", "write");
     member.run("keyspace create shop");
-    check("keyspace restore shop saved --yes", "write");
+    check("keyspace restore shop saved --yes --bump-revision 0", "write");
 }
 
 #[test]
