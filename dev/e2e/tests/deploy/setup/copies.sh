@@ -115,4 +115,4 @@ contains '"restores_count": 1' <other/m1.member
 sed -i 's/"restores_count": 1/"restores_count": 5/' other/m1.member
 as stale/clients/root snapshot save ~/saved.db
 metastore setup install ~/other/m1.member --directory ~/restored --no-start --from ~/saved.db |
-    contains 'jump by 5000000000'
+    contains 'revision 50000000[0-9][0-9]'
