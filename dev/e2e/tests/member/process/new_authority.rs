@@ -8,7 +8,9 @@
 //! 3. distrust the old  new          new
 //! ```
 //!
-//! Meanwhile clients send requests on 500 connections, and none fails.
+//! Meanwhile clients send requests on 500 connections, and none of those closes. No request fails in
+//! the first two steps. The third closes the connections between members that have old
+//! certificates, so a member may respond that it has lost a write on its way to the leader.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +22,7 @@ use testkit::block_on;
 use testkit::client::put;
 use testkit::{Member, Setup};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::process::dialer::Dialer;
 use testkit::Authority;
@@ -75,14 +78,21 @@ impl Drop for EndOfRequests<'_> {
     }
 }
 
+/// Whether a request may fail with this status.
+type IsExpected = fn(&Status) -> bool;
+
 /// Sends requests on all connections, once and then until `is_done`. Returns their number.
-async fn send_requests(clients: Vec<KvClient<Channel>>, is_done: &AtomicBool) -> usize {
+async fn send_requests(
+    clients: Vec<KvClient<Channel>>,
+    is_done: &AtomicBool,
+    is_expected: IsExpected,
+) -> usize {
     let mut count = 0;
     loop {
         for some in clients.chunks(REQUESTS) {
             let request = async |mut client: KvClient<Channel>| client.put(put("a", "b")).await;
             for answer in join_all(some.iter().cloned().map(request)).await {
-                answer.expect("no request fails");
+                assert!(answer.as_ref().err().is_none_or(is_expected), "{answer:?}");
                 count += 1;
             }
         }
@@ -92,8 +102,14 @@ async fn send_requests(clients: Vec<KvClient<Channel>>, is_done: &AtomicBool) ->
     }
 }
 
-/// Makes a change while a client sends requests, none of which may fail.
-fn during_requests(urls: &[String], folder: &Path, client: &str, change: impl FnOnce()) {
+/// Makes a change while a client sends requests.
+fn during_requests(
+    urls: &[String],
+    folder: &Path,
+    client: &str,
+    is_expected: IsExpected,
+    change: impl FnOnce(),
+) {
     let is_done = &AtomicBool::new(false);
 
     std::thread::scope(|scope| {
@@ -103,7 +119,7 @@ fn during_requests(urls: &[String], folder: &Path, client: &str, change: impl Fn
             block_on(async {
                 let clients = connect(urls, folder, client, CONNECTIONS).await;
                 connected.send(()).expect("the test waits for it");
-                send_requests(clients, is_done).await
+                send_requests(clients, is_done, is_expected).await
             })
         });
         connecting.recv().expect("all connect");
@@ -123,7 +139,7 @@ fn trust(folder: &Path, names: &[&str]) {
 }
 
 #[test]
-fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
+fn a_new_authority_replaces_the_old_one_and_its_clients_stay_connected() {
     let folder = tempfile::tempdir().expect("make a folder");
     let folder = folder.path();
     let old = Authority::new(folder, "old");
@@ -133,7 +149,8 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
     let mut cluster = start_cluster(folder);
     let urls: Vec<String> = cluster.iter().map(Member::client_url).collect();
 
-    during_requests(&urls, folder, "alice", || {
+    let never: IsExpected = |_| false;
+    during_requests(&urls, folder, "alice", never, || {
         let new = Authority::new(folder, "new");
         trust(folder, &["old.pem", "new.pem"]);
         wait_for_change(&cluster);
@@ -144,13 +161,15 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
         block_on(async {
             for client in ["alice", "bob"] {
                 let clients = connect(&urls, folder, client, 3).await;
-                send_requests(clients, &AtomicBool::new(true)).await;
+                send_requests(clients, &AtomicBool::new(true), |_| false).await;
             }
         });
     });
 
     // The last step would close the connections of alice.
-    during_requests(&urls, folder, "bob", || {
+    let is_lost: IsExpected =
+        |it| it.code() == Code::Unavailable && it.message().starts_with("etcdserver: ");
+    during_requests(&urls, folder, "bob", is_lost, || {
         trust(folder, &["new.pem"]);
         wait_for_change(&cluster);
     });
