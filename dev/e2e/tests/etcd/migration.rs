@@ -105,8 +105,15 @@ impl Tools<'_> {
         self.output(command)
     }
 
-    pub(crate) fn metastore(&self, line: &str) -> String {
+    /// Our program, without the contexts of the person who runs the tests.
+    fn subject(&self) -> Command {
         let mut command = Command::new(&self.binaries.subject);
+        command.env("XDG_CONFIG_HOME", self.folder);
+        command
+    }
+
+    pub(crate) fn metastore(&self, line: &str) -> String {
+        let mut command = self.subject();
         command.args(words(line));
         self.output(command)
     }
@@ -153,7 +160,7 @@ impl Tools<'_> {
         to: impl Display,
         timeout: &str,
     ) -> Command {
-        let mut command = Command::new(&self.binaries.subject);
+        let mut command = self.subject();
         command.args(["migrate", &format!("--from={from}"), &format!("--to={to}")]);
         command.arg(format!("--command-timeout={timeout}"));
         command

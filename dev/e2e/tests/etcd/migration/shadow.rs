@@ -47,7 +47,7 @@ impl Shadow {
     fn start(tools: &Tools<'_>, primary: &str, secondary: &Server, flags: &str) -> Shadow {
         let [port] = free_ports::<1>();
         let address: SocketAddr = ([127, 0, 0, 1], port).into();
-        let mut command = Command::new(&tools.binaries.subject);
+        let mut command = tools.subject();
         command.args(["shadow", "--listen", &address.to_string(), "--primary", primary]);
         command.arg(format!("--secondary=http://{}", secondary.address));
         command.args(flags.split(' ')).current_dir(tools.folder);
