@@ -12,7 +12,7 @@ use crate::notice::Notice;
 use crate::settings::Settings;
 
 /// Another variable with `ETCD_`, such as `ETCD_REGION`, may belong to another program.
-const PROTECTIONS: [&str; 3] = ["encryption-", "require-auth", "audit-log"];
+const PROTECTIONS: [&str; 4] = ["encryption-", "require-auth", "root-password-file", "audit-log"];
 
 /// Rejects the first setting of MetaStore that the file would override, and notes the variables
 /// that may be misspellings of one.

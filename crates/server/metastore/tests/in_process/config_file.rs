@@ -160,6 +160,7 @@ fn an_unknown_name_fails_the_check_and_stops_no_member() {
         ),
         (&["check"], &[("ETCD_BACKUP_STOR", "canary")], "ETCD_BACKUP_STOR"),
         (&["check"], &[("ETCD_REQUIRE_AUTH", "canary")], "ETCD_REQUIRE_AUTH"),
+        (&["check"], &[("ETCD_ROOT_PASSWORD_FILE", "canary")], "ETCD_ROOT_PASSWORD_FILE"),
         (
             &["check", "--config-file", path],
             &[("METASTORE_ENCRYPTON", "canary")],
