@@ -19,6 +19,7 @@
 //! |---|---|
 //! | `urls` | where a member is reached while its listed URLs do not work |
 //! | `outgoing`, `lane_queue`, `lane_log` | the connections on which this member sends, their queues and their failures |
+//! | `lane_connection` | opens the next connection when a URL or a certificate has changed |
 //! | `incoming`, `peer_inbox` | receives, and charges the messages that wait |
 //! | `sender` | the headers that name a process |
 //! | `callers` | calls a member back before its messages count |
@@ -65,6 +66,7 @@ mod frames;
 mod hashes;
 pub(crate) mod headers;
 pub(crate) mod incoming;
+mod lane_connection;
 mod lane_log;
 mod lane_queue;
 pub(crate) mod outgoing;

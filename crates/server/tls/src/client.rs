@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
 use super::accepted::explain;
@@ -29,6 +30,7 @@ struct Shared {
     /// read, and most members without these flags never need them.
     current: ArcSwapOption<Current>,
     open: OpenConnections,
+    certificate_changes: watch::Sender<u64>,
 }
 
 /// Made from the files.
@@ -49,6 +51,7 @@ impl ClientTls {
             protocols,
             current: ArcSwapOption::empty(),
             open: OpenConnections::default(),
+            certificate_changes: watch::Sender::default(),
         };
         if is_configured(config) {
             shared.current.store(Some(Arc::new(Current::read(config, protocols)?)));
@@ -63,7 +66,16 @@ impl ClientTls {
         let current = Current::new(&self.0.config, self.0.protocols, credentials)?;
         self.0.open.verify_again(&current.credentials, part);
         self.0.current.store(Some(Arc::new(current)));
+
+        if matches!(part, Part::Identity(_)) {
+            self.0.certificate_changes.send_modify(|count| *count += 1);
+        }
         Ok(())
+    }
+
+    /// Counts the reloads of the certificates in the configuration, also of the one for servers.
+    pub fn certificate_changes(&self) -> watch::Receiver<u64> {
+        self.0.certificate_changes.subscribe()
     }
 
     /// `None` if no file has been read yet.

@@ -20,6 +20,8 @@ pub(super) const HIGHEST_LEVEL: &str = "x-metastore-highest-level";
 /// In a handshake: the sender deletes keys with bounded buffers. Releases up to 0.3.0 do not send
 /// it.
 pub(super) const PACKED_HISTORY: &str = "x-metastore-packed-history";
+/// In a handshake: how often the sender's process has reloaded its certificates.
+pub(super) const CERTIFICATE_CHANGES: &str = "x-metastore-certificate-changes";
 pub(super) const KNOWN_INDEX: &str = "x-metastore-known-index";
 /// The size of the data of the sender, by which a new member chooses its engine.
 pub(super) const DATA_BYTES: &str = "x-metastore-data-bytes";

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! send ─▶ queue, limited in bytes ─▶ task: connect, then one request whose body never ends ─▶ other member
-//!                                      └ broken: report it, drop the queue, wait a little, connect again
+//!                                      ├ broken: report it, drop the queue, wait a little, connect again
+//!                                      └ outdated: send what is queued, then go on with its successor
 //! ```
 //!
 //! Messages that are sent between two attempts wait for the next one. Otherwise a write that a member forwards right after
@@ -10,6 +11,7 @@
 
 use std::cell::OnceCell;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -17,7 +19,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use bytes::Bytes;
 use config::Url;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -30,16 +32,18 @@ use telemetry::metrics::peers::label;
 use telemetry::supervised;
 use thread_group::task;
 use tokio::io::BufWriter;
+use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, RUN, TO};
+use super::headers::{CLUSTER, FROM, REMOVAL, RUN, TO};
+use super::lane_connection::LaneConnection;
 use super::lane_log::LaneLog;
 use super::lane_queue::{self, LaneBody, LaneQueue};
-use super::reports::{self, MEMBERS_PATH, encode_handshake, read_report};
+use super::reports::{self, MEMBERS_PATH, read_report};
 use super::round_trips::{RoundTrips, timeout_advice};
 use super::sender::own_run;
 use super::urls::MemberUrls;
-use super::{PATH, Peers, parse};
+use super::{Peers, parse};
 
 /// Bytes that are written to the socket together. HTTP/2 writes the head of a frame apart from its data, and each write would
 /// be a record of TLS, a system call, and a wake-up of the other member.
@@ -58,13 +62,9 @@ const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(5);
 /// The same on a new connection, until its round trip is known.
 const FIRST_ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a connection to a URL that is not listed checks whether a listed one works, and how long it waits for that.
-const LISTED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
-
 /// The connections to a member. Dropping it closes them.
 pub(super) struct Link {
-    to: MemberId,
-    urls: Arc<Mutex<MemberUrls>>,
+    target: Arc<Target>,
     control: Arc<Mutex<Lane>>,
     log: Arc<Mutex<Lane>>,
     /// Most members never send a large reply, so the first one opens it.
@@ -72,6 +72,14 @@ pub(super) struct Link {
     /// The member is in another region, so entries, large replies and snapshots are compressed.
     is_remote: Arc<AtomicBool>,
     closed: DropGuard,
+}
+
+/// The member at the other end of a link.
+pub(super) struct Target {
+    pub(super) id: MemberId,
+    pub(super) urls: Mutex<MemberUrls>,
+    /// The count in its last handshake.
+    pub(super) certificate_changes: watch::Sender<u64>,
 }
 
 struct Lane {
@@ -116,8 +124,6 @@ enum LaneError {
     NotFound,
     #[error("the member has no valid URL")]
     NoUrl,
-    #[error("the member responds at its listed URL now")]
-    Moved,
     #[error("the task has panicked")]
     Panic,
 }
@@ -132,27 +138,37 @@ impl LaneError {
 impl Link {
     pub(super) fn start(peers: &Peers, to: MemberId, urls: &[String]) -> Link {
         let closed = peers.0.closed.child_token();
-        let urls = Arc::new(Mutex::new(MemberUrls { listed: parse(urls), reached: None }));
+        let target = Arc::new(Target {
+            id: to,
+            urls: Mutex::new(MemberUrls { listed: parse(urls), reached: None }),
+            certificate_changes: watch::Sender::default(),
+        });
+
         let is_remote = Arc::default();
-        let control =
-            LaneTask::start(peers, to, PeerLane::Control, &urls, &Arc::default(), &closed);
-        let log = LaneTask::start(peers, to, PeerLane::Log, &urls, &is_remote, &closed);
+        let control = LaneTask::start(peers, &target, PeerLane::Control, &Arc::default(), &closed);
+        let log = LaneTask::start(peers, &target, PeerLane::Log, &is_remote, &closed);
         let reply = OnceCell::new();
-        Link { to, urls, control, log, reply, is_remote, closed: closed.drop_guard() }
+        Link { target, control, log, reply, is_remote, closed: closed.drop_guard() }
+    }
+
+    /// Another count than before makes the open connections outdated.
+    pub(super) fn set_certificate_changes(&self, count: u64) {
+        let changes = &self.target.certificate_changes;
+        changes.send_if_modified(|known| std::mem::replace(known, count) != count);
     }
 
     /// Open connections stay until a listed URL works: the member may need a restart to listen there.
     pub(super) fn set_listed(&self, urls: &[String]) {
-        self.urls.lock().listed = parse(urls);
+        self.target.urls.lock().listed = parse(urls);
     }
 
     /// The member has responded to a call back, perhaps before the first round trip.
     pub(super) fn set_reached_once(&self, url: &Url) {
-        self.urls.lock().reached.get_or_insert_with(|| url.clone());
+        self.target.urls.lock().reached.get_or_insert_with(|| url.clone());
     }
 
     pub(super) fn urls(&self, announced: &[Url]) -> Vec<Url> {
-        self.urls.lock().candidates(announced)
+        self.target.urls.lock().candidates(announced)
     }
 
     /// Queues a message; `false` if it is dropped.
@@ -162,7 +178,7 @@ impl Link {
             PeerLane::Log => &self.log,
             PeerLane::Reply => self.reply.get_or_init(|| {
                 let closed = self.closed.token();
-                LaneTask::start(peers, self.to, lane, &self.urls, &self.is_remote, closed)
+                LaneTask::start(peers, &self.target, lane, &self.is_remote, closed)
             }),
         };
         lane.lock().queue.push(message)
@@ -205,9 +221,8 @@ fn new_queue(
 /// Keeps one connection.
 struct LaneTask {
     peers: Peers,
-    to: MemberId,
+    target: Arc<Target>,
     lane: PeerLane,
-    urls: Arc<Mutex<MemberUrls>>,
     state: Arc<Mutex<Lane>>,
     is_compressed: Arc<AtomicBool>,
 }
@@ -216,19 +231,17 @@ impl LaneTask {
     /// Spawns the task, which runs until `closed` is cancelled.
     fn start(
         peers: &Peers,
-        to: MemberId,
+        target: &Arc<Target>,
         lane: PeerLane,
-        urls: &Arc<Mutex<MemberUrls>>,
         is_compressed: &Arc<AtomicBool>,
         closed: &CancellationToken,
     ) -> Arc<Mutex<Lane>> {
-        let (queue, body) = new_queue(peers, to, is_compressed);
+        let (queue, body) = new_queue(peers, target.id, is_compressed);
         let state = Arc::new(Mutex::new(Lane::new(queue)));
         let task = LaneTask {
             peers: peers.clone(),
-            to,
+            target: Arc::clone(target),
             lane,
-            urls: Arc::clone(urls),
             state: Arc::clone(&state),
             is_compressed: Arc::clone(is_compressed),
         };
@@ -239,11 +252,12 @@ impl LaneTask {
     }
 
     async fn run(self, mut body: LaneBody) {
+        let to = self.target.id;
         let mut pause = PEER_RECONNECT_MIN;
         let mut attempt = 0;
-        let mut log = LaneLog::new(self.peers.0.member, self.to, self.lane);
+        let mut log = LaneLog::new(self.peers.0.member, to, self.lane);
         let mut was_connected = false;
-        let failures = METRICS.peers.failures.with_label_values(&[&label(self.to)]);
+        let failures = METRICS.peers.failures.with_label_values(&[&label(to)]);
         loop {
             let url = self.url(attempt);
             attempt += 1;
@@ -254,7 +268,6 @@ impl LaneTask {
                     .unwrap_or(Err(LaneError::Panic)),
                 None => Err(LaneError::NoUrl),
             };
-            let to = self.to;
             let is_down = ended.as_ref().is_err_and(LaneError::is_connection_refused);
             if was_connected && is_down {
                 self.peers.report(ConsensusInput::Stopped(to));
@@ -283,7 +296,6 @@ impl LaneTask {
             }
             match ended {
                 Ok(()) => {}
-                Err(LaneError::Moved) => attempt = 0,
                 Err(error @ LaneError::OtherCluster) => {
                     log.failed(error.into(), Some("cluster ID mismatch"))
                 }
@@ -299,83 +311,58 @@ impl LaneTask {
 
     /// The URLs of the member take turns.
     fn url(&self, attempt: usize) -> Option<Url> {
-        let urls = self.peers.urls_of(self.to);
+        let urls = self.peers.urls_of(self.target.id);
         urls.get(attempt % urls.len().max(1)).cloned()
     }
 
-    /// Connects and sends until the connection breaks.
-    async fn stream(&self, url: &Url, body: LaneBody) -> Result<(), LaneError> {
-        // Every release takes messages under any name.
+    /// Connects and sends until a connection breaks.
+    async fn stream(&self, url: &Url, mut body: LaneBody) -> Result<(), LaneError> {
+        let LaneTask { peers, target, .. } = self;
         let lane = match self.lane {
             PeerLane::Control => "control",
             PeerLane::Log => "log",
             PeerLane::Reply => "reply",
         };
-        let path = format!("{PATH}/stream/{lane}");
-        let mut request = request(&self.peers, self.to, url, "POST", &path);
-        if let Ok(urls) = HeaderValue::try_from(self.peers.0.own_urls.lock().announcement()) {
-            request = request.header(PEER_URLS, urls);
-        }
-        let mut request = request.body(Either::Left(body)).expect("all parts are valid");
-        let (mut sender, _connected) = connect(&self.peers, url).await?;
-        let handshake = self.peers.own_report().handshake(self.peers.0.member, self.to);
-        request.headers_mut().extend(encode_handshake(handshake));
-        self.peers.0.releases.lock().add_to_handshake(self.peers.0.member, request.headers_mut());
-        let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
-        let answer = sender.send_request(request);
+
+        let mut connection = LaneConnection::open(peers, target, url).await?;
         self.state.lock().connected_since = Some(Instant::now());
 
-        // As a task of its own, it could record a late response for the next connection.
-        let round_trips = async {
-            if let Some(sender) = measured {
-                self.measure_round_trips(url, sender).await;
-            }
-
-            // The stream of messages ends with the connection, and reports it.
-            std::future::pending().await
-        };
-
-        tokio::select! {
-            biased;
-            never = round_trips => never,
-            answer = answer => self.ended(&answer?),
-            () = self.until_moved(url) => Err(LaneError::Moved),
-        }
-    }
-
-    /// Returns when `used` is not listed, and the member responds at a URL that is.
-    async fn until_moved(&self, used: &Url) {
         loop {
-            tokio::time::sleep(LISTED_PROBE_INTERVAL).await;
-            let listed = self.urls.lock().listed.clone();
-            if listed.contains(used) {
-                continue;
-            }
-            for url in listed {
-                let probe = tokio::time::timeout(LISTED_PROBE_INTERVAL, self.probe(&url));
-                if let Ok(Some(())) = probe.await {
-                    tracing::info!(to = %self.to, %url, lane = ?self.lane, "another member responds at its listed URL");
-                    self.urls.lock().reached = Some(url);
-                    return;
-                }
-            }
-        }
-    }
+            let request = connection.stream_request(peers, target, lane, Either::Left(body));
+            let mut answer = pin!(connection.sender.send_request(request));
 
-    /// Succeeds if the member responds at this URL.
-    async fn probe(&self, url: &Url) -> Option<()> {
-        let (mut sender, _connected) = connect(&self.peers, url).await.ok()?;
-        let request = request(&self.peers, self.to, url, "GET", MEMBERS_PATH);
-        let request = request.body(PeerBody::Right(Body::empty())).expect("all parts are valid");
-        let received = read_report(sender.send_request(request).await.ok()?).await.ok()?;
-        received.of(self.peers.0.cluster, self.to).map(drop)
+            // As a task of its own, it could record a late response for the next connection.
+            let measured = (self.lane == PeerLane::Control)
+                .then(|| (connection.url.clone(), connection.sender.clone()));
+            let round_trips = async {
+                if let Some((url, sender)) = measured {
+                    self.measure_round_trips(&url, sender).await;
+                }
+
+                // The stream of messages ends with the connection, and reports it.
+                std::future::pending().await
+            };
+
+            let successor = tokio::select! {
+                biased;
+                never = round_trips => never,
+                answer = &mut answer => return self.ended(&answer?),
+                successor = connection.successor(peers, target) => successor,
+            };
+
+            // The end of the old queue ends its request. The response proves that all its messages
+            // have arrived, so the later ones keep their order.
+            (self.state.lock().queue, body) = new_queue(peers, target.id, &self.is_compressed);
+            self.ended(&answer.await?)?;
+            connection = successor;
+        }
     }
 
     /// The other member has answered, and takes no more messages of this stream.
     fn ended<B>(&self, response: &Response<B>) -> Result<(), LaneError> {
         let headers = response.headers();
         match response.status() {
-            // The other member is stopping.
+            // The body has ended, or the other member is stopping.
             status if status.is_success() => Ok(()),
             StatusCode::GONE => {
                 Err(LaneError::Expelled { is_recorded: headers.contains_key(REMOVAL) })
@@ -393,7 +380,8 @@ impl LaneTask {
     /// Asks the other member for its report from time to time, and measures how long that takes.
     /// Returns when the connection breaks.
     async fn measure_round_trips(&self, url: &Url, mut sender: http2::SendRequest<PeerBody>) {
-        let LaneTask { peers, to, state, urls, .. } = self;
+        let LaneTask { peers, target, state, .. } = self;
+        let Target { id: to, urls, .. } = &**target;
         let seconds = METRICS.peers.round_trip.with_label_values(&[&label(*to)]);
         let mut has_warned = false;
 

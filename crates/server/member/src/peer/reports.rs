@@ -36,8 +36,8 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 
 use super::Peers;
 use super::headers::{
-    ACTIVE_LEVEL, CLUSTER, DATA_BYTES, DATA_VERSIONS, DIRECTORY, EPOCH_TERM, FROM, HIGHEST_LEVEL,
-    KNOWN_INDEX, VERSION,
+    ACTIVE_LEVEL, CERTIFICATE_CHANGES, CLUSTER, DATA_BYTES, DATA_VERSIONS, DIRECTORY, EPOCH_TERM,
+    FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION,
 };
 use crate::capacity::DataSize;
 use crate::peer::requests::read_body;
@@ -256,6 +256,12 @@ impl Peers {
     /// Takes the handshake with which a member has connected.
     pub(super) fn take_handshake(&self, from: MemberId, headers: &HeaderMap) {
         self.0.releases.lock().take_handshake(from, headers);
+        if let Some(count) = number(headers, CERTIFICATE_CHANGES)
+            && let Some(link) = self.0.links.lock().get(&from)
+        {
+            link.set_certificate_changes(count);
+        }
+
         self.report(ConsensusInput::Connected { from, handshake: read_handshake(headers) });
     }
 

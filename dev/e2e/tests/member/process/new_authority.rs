@@ -8,9 +8,7 @@
 //! 3. distrust the old  new          new
 //! ```
 //!
-//! Meanwhile clients send requests on 500 connections, and none of those closes. No request fails in
-//! the first two steps. The third closes the connections between members that have old
-//! certificates, so a member may respond that it has lost a write on its way to the leader.
+//! Meanwhile clients send requests on 500 connections, and none fails.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +20,6 @@ use testkit::block_on;
 use testkit::client::put;
 use testkit::{Member, Setup};
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::process::dialer::Dialer;
 use testkit::Authority;
@@ -78,21 +75,14 @@ impl Drop for EndOfRequests<'_> {
     }
 }
 
-/// Whether a request may fail with this status.
-type IsExpected = fn(&Status) -> bool;
-
 /// Sends requests on all connections, once and then until `is_done`. Returns their number.
-async fn send_requests(
-    clients: Vec<KvClient<Channel>>,
-    is_done: &AtomicBool,
-    is_expected: IsExpected,
-) -> usize {
+async fn send_requests(clients: Vec<KvClient<Channel>>, is_done: &AtomicBool) -> usize {
     let mut count = 0;
     loop {
         for some in clients.chunks(REQUESTS) {
             let request = async |mut client: KvClient<Channel>| client.put(put("a", "b")).await;
             for answer in join_all(some.iter().cloned().map(request)).await {
-                assert!(answer.as_ref().err().is_none_or(is_expected), "{answer:?}");
+                answer.expect("no request fails");
                 count += 1;
             }
         }
@@ -103,13 +93,7 @@ async fn send_requests(
 }
 
 /// Makes a change while a client sends requests.
-fn during_requests(
-    urls: &[String],
-    folder: &Path,
-    client: &str,
-    is_expected: IsExpected,
-    change: impl FnOnce(),
-) {
+fn during_requests(urls: &[String], folder: &Path, client: &str, change: impl FnOnce()) {
     let is_done = &AtomicBool::new(false);
 
     std::thread::scope(|scope| {
@@ -119,7 +103,7 @@ fn during_requests(
             block_on(async {
                 let clients = connect(urls, folder, client, CONNECTIONS).await;
                 connected.send(()).expect("the test waits for it");
-                send_requests(clients, is_done, is_expected).await
+                send_requests(clients, is_done).await
             })
         });
         connecting.recv().expect("all connect");
@@ -139,7 +123,7 @@ fn trust(folder: &Path, names: &[&str]) {
 }
 
 #[test]
-fn a_new_authority_replaces_the_old_one_and_its_clients_stay_connected() {
+fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
     let folder = tempfile::tempdir().expect("make a folder");
     let folder = folder.path();
     let old = Authority::new(folder, "old");
@@ -149,8 +133,7 @@ fn a_new_authority_replaces_the_old_one_and_its_clients_stay_connected() {
     let mut cluster = start_cluster(folder);
     let urls: Vec<String> = cluster.iter().map(Member::client_url).collect();
 
-    let never: IsExpected = |_| false;
-    during_requests(&urls, folder, "alice", never, || {
+    during_requests(&urls, folder, "alice", || {
         let new = Authority::new(folder, "new");
         trust(folder, &["old.pem", "new.pem"]);
         wait_for_change(&cluster);
@@ -161,18 +144,23 @@ fn a_new_authority_replaces_the_old_one_and_its_clients_stay_connected() {
         block_on(async {
             for client in ["alice", "bob"] {
                 let clients = connect(&urls, folder, client, 3).await;
-                send_requests(clients, &AtomicBool::new(true), |_| false).await;
+                send_requests(clients, &AtomicBool::new(true)).await;
             }
         });
     });
 
     // The last step would close the connections of alice.
-    let is_lost: IsExpected =
-        |it| it.code() == Code::Unavailable && it.message().starts_with("etcdserver: ");
-    during_requests(&urls, folder, "bob", is_lost, || {
+    during_requests(&urls, folder, "bob", || {
         trust(folder, &["new.pem"]);
         wait_for_change(&cluster);
     });
+
+    // A closed connection between members loses a write only now and then.
+    for member in &cluster {
+        let log = member.process().log();
+        let is_closure = |line: &&str| line.contains("whose certificate is now rejected");
+        assert!(log.lines().filter(is_closure).all(|line| line.contains("alice")), "{log}");
+    }
 
     // The old authority has no say any more, neither with clients nor between members.
     block_on(async {
@@ -183,4 +171,30 @@ fn a_new_authority_replaces_the_old_one_and_its_clients_stay_connected() {
     cluster[0].kill();
     // The others accept it.
     cluster[0].serve();
+}
+
+#[test]
+fn a_member_keeps_its_connections_if_the_others_reject_its_new_certificate() {
+    let folder = tempfile::tempdir().expect("make a folder");
+    let folder = folder.path();
+    let authority = Authority::new(folder, "ca");
+    trust(folder, &["ca.pem"]);
+    ["member", "own", "alice"].into_iter().for_each(|name| authority.sign(name));
+
+    // Its certificate as a client stays valid, so only the call back fails.
+    let mut cluster = start_cluster(folder);
+    let member = &mut cluster[0];
+    member.kill();
+    member.add_flag("--peer-cert-file=own.pem");
+    member.add_flag("--peer-key-file=own.key");
+    member.add_flag("--peer-client-cert-file=member.pem");
+    member.add_flag("--peer-client-key-file=member.key");
+    member.serve();
+
+    let urls = [member.client_url()];
+    during_requests(&urls, folder, "alice", || {
+        authority.sign_for("own", &["elsewhere.example"], |_| {});
+        member.process().wait_for_line("new connections use the changed TLS files");
+    });
+    during_requests(&urls, folder, "alice", || {});
 }
