@@ -323,10 +323,15 @@ fn is_password(authorization: &HeaderValue) -> bool {
 
 /// Whether the request comes from a page of this server, or from a program.
 fn is_own_page(request: &Request) -> bool {
-    let headers = request.headers();
-    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    let page = text(header::ORIGIN).and_then(|origin| Some(origin.split_once("://")?.1));
-    !headers.contains_key(header::ORIGIN) || (page.is_some() && page == host(request))
+    let Some(origin) = request.headers().get(header::ORIGIN) else { return true };
+    let Some((scheme, page)) = origin.to_str().ok().and_then(|it| it.split_once("://")) else {
+        return false;
+    };
+
+    // An origin leaves out the default port, which a proxy may add to `Host`.
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    let rest = host(request).and_then(|host| host.strip_prefix(page));
+    rest.is_some_and(|rest| rest.is_empty() || rest == default_port)
 }
 
 /// The name and the port by which a request addresses this member.

@@ -139,13 +139,17 @@ impl PageGuard {
     }
 }
 
-/// Many WebSocket libraries send an `Origin` too. A page cannot choose the `User-Agent` of a
-/// WebSocket.
+/// Many WebSocket libraries and some probes send an `Origin` too. A page can choose neither the
+/// form of that header nor the `User-Agent` of a WebSocket.
 pub(super) fn is_of_page(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT);
     let is_browser = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
 
-    headers.contains_key(header::ORIGIN) && (is_browser || !websocket::is_wanted(headers))
+    let origin = headers.get(header::ORIGIN).map(HeaderValue::as_bytes);
+    let has_origin =
+        origin.is_some_and(|it| it == b"null" || it.windows(3).any(|part| part == b"://"));
+
+    has_origin && (is_browser || !websocket::is_wanted(headers))
 }
 
 async fn respond(verdict: Verdict, mut request: Request, next: Next) -> Response {
