@@ -58,10 +58,19 @@ pub enum Notice {
     Journal,
 }
 
+/// Kubernetes sets variables for each Service, which may be called `etcd` or `metastore`, and
+/// images of etcd name their processor.
+fn is_of_platform(variable: &str) -> bool {
+    variable.ends_with("_SERVICE_HOST")
+        || variable.split('_').any(|word| word == "PORT")
+        || variable == "ETCD_UNSUPPORTED_ARCH"
+}
+
 impl Notice {
     /// The key or variable, if it is ignored because its name is unknown or its value invalid.
     pub fn ignored_name(&self) -> Option<&str> {
         match self {
+            Notice::UnknownVariable(name) if is_of_platform(name) => None,
             Notice::UnknownKey(name)
             | Notice::UnknownVariable(name)
             | Notice::Ignored { setting: name, .. } => Some(name),

@@ -11,19 +11,32 @@ use crate::flags::{self, Flag};
 use crate::notice::Notice;
 use crate::settings::Settings;
 
-/// Another variable with `ETCD_`, such as `ETCD_REGION`, may belong to another program.
-const PROTECTIONS: [&str; 4] = ["encryption-", "require-auth", "root-password-file", "audit-log"];
+/// Another variable with `ETCD_`, such as `ETCD_REGION`, may belong to another program, so it only
+/// gets a warning.
+const PROTECTIONS: [&str; 6] = [
+    "encryption-",
+    "require-auth",
+    "root-password-file",
+    "client-cert-allowed-cn",
+    "audit-log",
+    "backup-store",
+];
 
 /// Rejects the first setting of MetaStore that the file would override, and notes the variables
-/// that may be misspellings of one.
+/// that may be meant as one.
 pub(crate) fn check(
     arguments: &Arguments,
     variables: &Variables,
     given: &mut Settings,
 ) -> Result<(), InvalidConfig> {
-    for (name, _) in variables {
+    for (name, value) in variables {
         if name.starts_with(PREFIXES[0]) && own_flag(name).is_none() {
             given.note(Notice::UnknownVariable(name.clone()));
+        }
+
+        if flag_of(name, PREFIXES[1]).is_some_and(is_own_setting) && !value.is_empty() {
+            let why = "the configuration file has all settings".to_owned();
+            given.note(Notice::Ignored { setting: name.clone(), why });
         }
     }
 
@@ -40,6 +53,10 @@ pub(crate) fn check(
         .map_or(Ok(()), |(setting, flag)| {
             Err(InvalidConfig::BesideFile { setting, key: flag.name })
         })
+}
+
+fn is_own_setting(flag: &Flag) -> bool {
+    is_own(flag) && !COMMAND_LINE_ONLY.contains(&flag.name)
 }
 
 fn is_own(flag: &Flag) -> bool {

@@ -160,7 +160,16 @@ fn an_unknown_name_fails_the_check_and_stops_no_member() {
         ),
         (&["check"], &[("ETCD_BACKUP_STOR", "canary")], "ETCD_BACKUP_STOR"),
         (&["check"], &[("ETCD_REQUIRE_AUTH", "canary")], "ETCD_REQUIRE_AUTH"),
-        (&["check"], &[("ETCD_ROOT_PASSWORD_FILE", "canary")], "ETCD_ROOT_PASSWORD_FILE"),
+        (
+            &["check"],
+            &[("ETCD_SERVICE_HOST", "a"), ("METASTORE_PORT_2379_TCP", "a"), ("ETCD_NAM", "a")],
+            "ETCD_NAM",
+        ),
+        (
+            &["check", "--config-file", path],
+            &[("ETCD_REGION", "canary"), ("ETCD_NAME", "a")],
+            "ETCD_REGION, backup_store, client-transport-security.certfile",
+        ),
         (
             &["check", "--config-file", path],
             &[("METASTORE_ENCRYPTON", "canary")],
@@ -186,6 +195,9 @@ fn a_setting_of_metastore_beside_a_file_is_an_error() {
         ("--name=b", ("METASTORE_DATA_DIR", "/a"), Some("METASTORE_DATA_DIR")),
         ("--name=b", ("ETCD_ENCRYPTION_KEY_FILE", "a"), Some("ETCD_ENCRYPTION_KEY_FILE")),
         ("--name=b", ("ETCD_REQUIRE_AUTH", "true"), Some("ETCD_REQUIRE_AUTH")),
+        ("--name=b", ("ETCD_ROOT_PASSWORD_FILE", "a"), Some("ETCD_ROOT_PASSWORD_FILE")),
+        ("--name=b", ("ETCD_CLIENT_CERT_ALLOWED_CN", "a"), Some("ETCD_CLIENT_CERT_ALLOWED_CN")),
+        ("--name=b", ("ETCD_BACKUP_STORE", "/a"), Some("ETCD_BACKUP_STORE")),
         ("--name=b", ("METASTORE_DATA_DIR", ""), None),
         ("--name=b", ("METASTORE_SERVICE_HOST", "a"), None),
         ("--strict-flags", ("METASTORE_CONFIG_FILE", path), None),
