@@ -20,6 +20,7 @@
 //! | `urls` | where a member is reached while its listed URLs do not work |
 //! | `outgoing`, `lane_queue`, `lane_log` | the connections on which this member sends, their queues and their failures |
 //! | `lane_connection` | opens the next connection when a URL or a certificate has changed |
+//! | `silence_limit` | ends a connection without a sign of life |
 //! | `incoming`, `peer_inbox` | receives, and charges the messages that wait |
 //! | `sender` | the headers that name a process |
 //! | `callers` | calls a member back before its messages count |
@@ -78,6 +79,7 @@ pub(crate) mod requests;
 mod rooms;
 mod round_trips;
 pub(crate) mod sender;
+mod silence_limit;
 mod snapshots;
 pub mod takeover;
 mod urls;

@@ -16,11 +16,16 @@ use config::{Config, TlsConfig, Url};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use socket2::SockRef;
 use tls::{ClientStream, ClientTls, TlsError};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
+
+/// What a socket takes beyond the bytes in flight. With more, a write would not show that a thin
+/// link still carries them.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// A connection to another member.
 pub type PeerSocket = Either<PlainSocket, ClientStream<PlainSocket>>;
@@ -136,10 +141,14 @@ fn source(config: &Config) -> Option<IpAddr> {
 }
 
 async fn connect(url: &Url, source: Option<IpAddr>) -> io::Result<PlainSocket> {
-    match url.host() {
-        None => Ok(Either::Right(UnixStream::connect(url.address()).await?)),
-        Some(_) => Ok(Either::Left(metastore_dial::connect_from(source, url.address()).await?)),
+    if url.host().is_none() {
+        return Ok(Either::Right(UnixStream::connect(url.address()).await?));
     }
+
+    let socket = metastore_dial::connect_from(source, url.address()).await?;
+    // Sandboxes with a network stack of their own lack the option.
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    Ok(Either::Left(socket))
 }
 
 #[cfg(test)]

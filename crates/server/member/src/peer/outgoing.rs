@@ -42,12 +42,16 @@ use super::lane_queue::{self, LaneBody, LaneQueue};
 use super::reports::{self, MEMBERS_PATH, read_report};
 use super::round_trips::{RoundTrips, timeout_advice};
 use super::sender::own_run;
+use super::silence_limit::SilenceLimit;
 use super::urls::MemberUrls;
 use super::{Peers, parse};
 
 /// Bytes that are written to the socket together. HTTP/2 writes the head of a frame apart from its data, and each write would
 /// be a record of TLS, a system call, and a wake-up of the other member.
 const PEER_WRITE_BYTES: usize = 64 << 10;
+
+/// The library's own limit must not end a busy connection. [`SilenceLimit`] decides.
+const PING_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// The pause before a broken connection to another member is opened again. It doubles up to [`PEER_RECONNECT_MAX`].
 const PEER_RECONNECT_MIN: Duration = Duration::from_millis(20);
@@ -458,12 +462,14 @@ pub(super) async fn connect_with(
     silence: Duration,
     url: &Url,
 ) -> Result<(http2::SendRequest<PeerBody>, DropGuard), ConnectError> {
-    let socket = BufWriter::with_capacity(PEER_WRITE_BYTES, dialer.dial(url).await?);
+    let socket = SilenceLimit::new(dialer.dial(url).await?, silence);
+    let socket = BufWriter::with_capacity(PEER_WRITE_BYTES, socket);
+
     let mut protocol = http2::Builder::new(TokioExecutor::new());
     protocol
         .timer(TokioTimer::new())
         .keep_alive_interval(silence / 2)
-        .keep_alive_timeout(silence / 2)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true);
     let (sender, connection) = protocol.handshake(TokioIo::new(socket)).await?;
 
