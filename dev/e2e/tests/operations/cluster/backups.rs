@@ -47,8 +47,10 @@ struct Backups(PathBuf);
 impl Backups {
     /// The folder of the only cluster. It exists when the first backup is begun.
     fn folder(&self) -> Option<PathBuf> {
-        let mut clusters = std::fs::read_dir(&self.0).ok()?;
-        Some(clusters.next()?.expect("read the folder").path())
+        let entries = std::fs::read_dir(&self.0).ok()?;
+
+        // The store also has a file with its id.
+        entries.map(|it| it.expect("read the folder").path()).find(|path| path.is_dir())
     }
 
     /// The names of the complete backups. Each begins with its revision.
