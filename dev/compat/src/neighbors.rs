@@ -113,7 +113,7 @@ pub(crate) async fn create_keyspace(
         if reply.code == Some(0) || reply.text.ends_with("keyspace already exists") {
             return Ok(());
         }
-        let is_early = reply.text.contains("upgrade finalize") && Instant::now() < deadline;
+        let is_early = reply.text.contains("need format level") && Instant::now() < deadline;
         ensure!(is_early, "the keyspace {name} is not created: {reply:?}");
         sleep(PAUSE).await;
     }

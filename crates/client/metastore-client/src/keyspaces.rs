@@ -108,7 +108,7 @@ impl Keyspaces {
     /// ```
     ///
     /// # Errors
-    /// If the name exists, the name or a setting is invalid, or the upgrade of the cluster is not finalized.
+    /// If the name exists, the name or a setting is invalid, or the cluster is still below format level 3.
     pub async fn create(
         &self,
         name: impl Into<String>,

@@ -1,19 +1,25 @@
 //! When the active [format level](state::format_level) of a cluster may rise.
 //!
 //! ```text
-//! a reads 2   b reads 2   c reads 1        stays at 1: c needs a newer program
-//! a reads 2   b reads 2   c is down        stays at 1: c may come back with any program
-//! a reads 2   b reads 2   c reads 2        RaiseLevel 2, when the operator finalizes or the cluster is new
+//! a reads 6   b reads 6   c reads 5    stays at 5: c needs a newer program
+//! a reads 6   b reads 6   c is down    stays at 5: c may come back with any program
+//! a reads 6   b reads 6   c reads 6    RaiseLevel 6, if the operator asks or the cluster is new
 //! ```
 //!
-//! The levels of the members are asked for, not stored: a stored one would be wrong after a rollback, and members of level 1 would
-//! drop it from their copy of the table.
+//! A cluster below [`AUTOMATIC_LEVEL`] rises to it without the operator, once all members respond.
+//!
+//! The levels of the members are asked for, not stored: a stored one would be wrong after a
+//! rollback.
 
 use std::collections::BTreeMap;
 
 use state::command::RaiseLevel;
 use state::mutants::{self, Mutant};
 use state::{FormatLevel, MemberId};
+
+/// Every cluster rises to this level by itself. All releases that may share a cluster with this one
+/// read it, so it rules out no supported rollback.
+pub const AUTOMATIC_LEVEL: FormatLevel = FormatLevel::STARTUP;
 
 /// The format levels of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +40,49 @@ pub enum NotFinalizable {
     Older { member: MemberId, highest: FormatLevel },
 }
 
+/// How a member has found its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Existing,
+    /// It was bootstrapped, restored or taken over, so it has no release to go back to.
+    New,
+    /// The same, and all members have consented to the bootstrap.
+    Unanimous,
+}
+
+/// What a member does about the level without the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Raise(FormatLevel),
+    /// Ask the members again later.
+    Wait,
+    /// Only the operator raises the level further.
+    Done,
+}
+
 impl Levels {
+    /// An existing cluster rises to exactly [`AUTOMATIC_LEVEL`], and a new one to the highest level
+    /// that all members read.
+    pub fn next_step(&self, origin: Origin) -> Step {
+        let newest = self.members.values().flatten().copied().fold(AUTOMATIC_LEVEL, Ord::max);
+        let goal = if origin == Origin::Existing { AUTOMATIC_LEVEL } else { newest };
+        if self.active >= goal {
+            return Step::Done;
+        }
+
+        // A consent to the bootstrap counts as a response.
+        let has_consent = origin == Origin::Unanimous && self.active < AUTOMATIC_LEVEL;
+        let of_silent = has_consent.then_some(AUTOMATIC_LEVEL);
+
+        // `None` is less than every level.
+        match self.members.values().map(|highest| highest.or(of_silent)).min().flatten() {
+            None => Step::Wait,
+            Some(lowest) if lowest < AUTOMATIC_LEVEL => Step::Wait,
+            Some(lowest) if lowest <= self.active => Step::Done,
+            Some(lowest) => Step::Raise(lowest.min(goal)),
+        }
+    }
+
     /// The command that activates the highest level that all members read; `None` if no member reads more than the active one.
     ///
     /// # Errors
@@ -61,16 +109,66 @@ impl Levels {
     }
 }
 
-#[test]
-fn the_level_rises_to_the_highest_that_all_members_read() {
-    let finalize = |active, members: [Option<u64>; 3]| {
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn levels(active: u64, members: [Option<u64>; 3]) -> Levels {
         let members = (1..).map(MemberId).zip(members.map(|level| level.map(FormatLevel)));
-        let levels = Levels { active: FormatLevel(active), members: members.collect() };
-        levels.finalize().map(|raise| raise.map(|raise| raise.level))
-    };
-    assert_eq!(finalize(1, [Some(2), Some(3), Some(2)]), Ok(Some(2)));
-    assert_eq!(finalize(2, [Some(2), None, Some(2)]), Ok(None));
-    assert_eq!(finalize(1, [Some(2), None, Some(2)]), Err(NotFinalizable::Silent(MemberId(2))));
-    let older = NotFinalizable::Older { member: MemberId(3), highest: FormatLevel(1) };
-    assert_eq!(finalize(1, [Some(2), None, Some(1)]), Err(older));
+        Levels { active: FormatLevel(active), members: members.collect() }
+    }
+
+    #[test]
+    fn the_level_rises_to_the_highest_that_all_members_read() {
+        let finalize = |active, members| {
+            levels(active, members).finalize().map(|raise| raise.map(|raise| raise.level))
+        };
+        assert_eq!(finalize(1, [Some(2), Some(3), Some(2)]), Ok(Some(2)));
+        assert_eq!(finalize(2, [Some(2), None, Some(2)]), Ok(None));
+        assert_eq!(finalize(1, [Some(2), None, Some(2)]), Err(NotFinalizable::Silent(MemberId(2))));
+        let older = NotFinalizable::Older { member: MemberId(3), highest: FormatLevel(1) };
+        assert_eq!(finalize(1, [Some(2), None, Some(1)]), Err(older));
+    }
+
+    #[test]
+    fn an_existing_cluster_rises_to_exactly_level_5() {
+        let step = |active, members| levels(active, members).next_step(Origin::Existing);
+
+        for active in 1..5 {
+            assert_eq!(step(active, [Some(5); 3]), Step::Raise(FormatLevel(5)));
+            assert_eq!(step(active, [Some(6); 3]), Step::Raise(FormatLevel(5)));
+        }
+
+        assert_eq!(step(5, [Some(6); 3]), Step::Done);
+        assert_eq!(step(5, [Some(6), None, Some(6)]), Step::Done);
+        assert_eq!(step(6, [Some(7); 3]), Step::Done);
+    }
+
+    #[test]
+    fn the_level_waits_for_a_silent_member_and_for_one_that_reads_less_than_5() {
+        for origin in [Origin::Existing, Origin::New] {
+            assert_eq!(levels(2, [Some(5), None, Some(5)]).next_step(origin), Step::Wait);
+            assert_eq!(levels(2, [Some(5), Some(4), Some(5)]).next_step(origin), Step::Wait);
+        }
+    }
+
+    #[test]
+    fn a_new_cluster_rises_to_the_highest_level_that_all_members_read() {
+        let step = |active, members| levels(active, members).next_step(Origin::New);
+
+        assert_eq!(step(1, [Some(6); 3]), Step::Raise(FormatLevel(6)));
+        assert_eq!(step(5, [Some(6); 3]), Step::Raise(FormatLevel(6)));
+        assert_eq!(step(6, [Some(6), None, Some(6)]), Step::Done);
+
+        assert_eq!(step(1, [Some(6), Some(5), Some(6)]), Step::Raise(FormatLevel(5)));
+        assert_eq!(step(5, [Some(6), Some(5), Some(6)]), Step::Done);
+    }
+
+    #[test]
+    fn a_consent_to_the_bootstrap_proves_level_5_and_no_more() {
+        let step = |active| levels(active, [Some(6), None, Some(6)]).next_step(Origin::Unanimous);
+
+        assert_eq!(step(1), Step::Raise(FormatLevel(5)));
+        assert_eq!(step(5), Step::Wait);
+    }
 }

@@ -72,8 +72,8 @@ pub enum Reason {
     )]
     Unproved,
     #[error(
-        "{0} has lost its data, and a repair needs format level 4 and --auto-repair: run `metastorectl member remove`, \
-         `metastorectl upgrade finalize` and `metastorectl member apply`"
+        "{0} has lost its data, and a repair needs format level 4 and --auto-repair: run `metastorectl member remove` and \
+         `metastorectl member apply`"
     )]
     NoRepair(MemberId),
     /// The text is the error of the disk.

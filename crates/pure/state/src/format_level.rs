@@ -9,8 +9,9 @@
 //! | 5 | the marks of a data directory are in its file `DIRECTORY`, instead of six files of their own |
 //!
 //! A program reads all levels up to [`FormatLevel::HIGHEST`]. A cluster has an *active* level, which is replicated and only
-//! rises. Nothing above it is proposed, sent or written, so programs of different releases can be mixed and rolled back until
-//! the operator raises it.
+//! rises. Nothing above it is proposed, sent or written, so a release can be mixed with the
+//! previous one, and rolled back, until the operator raises it. A cluster below level 5 rises to 5
+//! by itself, once all members respond.
 //!
 //! A release that adds an operation, a field of a command, a table or a kind of message adds a level here, and uses the
 //! addition only while that level is active.

@@ -144,9 +144,9 @@ errors! {
     KeyspaceConflict = PermissionDenied, "etcdserver: the request names more than one keyspace";
     // Nothing was changed. The client tries again, and reaches the right keyspace or gets one of the errors above.
     KeyspaceChanged = Unavailable, "etcdserver: the keyspace has been replaced or deleted";
-    KeyspacesInactive = FailedPrecondition, "etcdserver: keyspaces need format level 3: run `metastorectl upgrade finalize`";
-    RegionsInactive = FailedPrecondition, "etcdserver: regions and standbys need format level 3: run `metastorectl upgrade finalize`";
-    RepairsInactive = FailedPrecondition, "etcdserver: repairs need format level 4: run `metastorectl upgrade finalize`";
+    KeyspacesInactive = FailedPrecondition, "etcdserver: keyspaces need format level 3, which is activated once all members respond";
+    RegionsInactive = FailedPrecondition, "etcdserver: regions and standbys need format level 3, which is activated once all members respond";
+    RepairsInactive = FailedPrecondition, "etcdserver: repairs need format level 4, which is activated once all members respond";
     RegionNotFound = InvalidArgument, "etcdserver: no member is in this region";
     SnapshotOfTenants = FailedPrecondition, "etcdserver: --snapshot-format=etcd cannot save a cluster with tenants: save each one with metastorectl --keyspace NAME snapshot save, or use --snapshot-format=auto";
     RouteTaken = InvalidArgument, "etcdserver: another keyspace has this port offset, server name or common name";

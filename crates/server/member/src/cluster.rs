@@ -6,7 +6,7 @@
 //! | [`ask`] | the one way to ask the others: a round of reports |
 //! | `listing`, `names` | what a member of etcd's kind lists, and whether two URLs name one host |
 //! | [`cluster_version`] | decides the version of the cluster, as etcd does |
-//! | [`upgrade`] | asks for the format levels of the members |
+//! | [`upgrade`] | asks for the format levels of the members, and raises the active one |
 //! | [`quorum`] | asks the leader who is alive, before a change of the membership |
 //! | [`region`] | publishes the region, and measures the age of a standby's data |
 //! | [`catch_up`] | compares this member with the leader, and logs how far it is behind |

@@ -95,8 +95,8 @@ pub(crate) async fn log_out(visit: &Visit) -> Response {
             let content = html! { section.card.dialog {
                 h1 { (title) }
                 p.notice role="status" { (visit.t(
-                    "This console no longer accepts your session. The cluster still accepts its token, because there is no quorum or an upgrade is not finalized. If this member still runs when a quorum returns, it revokes the token then.",
-                    "此控制台不再接受您的会话。由于没有法定人数或升级尚未完成，集群仍会接受其令牌。如果法定人数恢复时此成员仍在运行，它会随即吊销该令牌。",
+                    "This console no longer accepts your session. The cluster still accepts its token, because there is no quorum or an upgrade waits for a member. If this member still runs when a quorum returns, it revokes the token then.",
+                    "此控制台不再接受您的会话。由于没有法定人数或升级仍在等待某个成员，集群仍会接受其令牌。如果法定人数恢复时此成员仍在运行，它会随即吊销该令牌。",
                 )) }
                 p { a.button href=(visit.link("login", &[])) { (visit.t("Log in", "登录")) } }
             } };

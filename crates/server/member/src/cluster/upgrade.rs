@@ -1,11 +1,12 @@
-//! Asks the members for their format levels, and starts a new cluster at the highest one. [`replication::upgrade`] decides.
+//! Asks the members for their format levels, and raises the active one as far as that needs no
+//! operator. [`replication::upgrade`] decides.
 
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
-use replication::upgrade::{Levels, NotFinalizable};
+use replication::upgrade::{AUTOMATIC_LEVEL, Levels, Origin, Step};
 use state::FormatLevel;
-use state::command::Operation;
+use state::command::{Operation, RaiseLevel};
 use storage::data_dir::DataDir;
 use thread_group::Local;
 use thread_group::task;
@@ -31,22 +32,18 @@ pub fn levels(handle: &MemberHandle) -> BoxFuture<'_, Levels> {
     })
 }
 
-/// Raises the level of a cluster that this member has seen new. If some of its members have not started yet, a task goes on trying, and
-/// so does the next run. A cluster that is created with an older member stays at that one's level until the operator finalizes.
-///
-/// `is_unanimous` says that all members have consented to the bootstrap, which only releases with [`FormatLevel::REPAIR`] can do.
-pub(crate) async fn start_at_highest_level(
-    handle: &MemberHandle,
-    data_dir: &Arc<DataDir>,
-    is_unanimous: bool,
-) {
-    let is_done = try_raise_level(handle, is_unanimous).await;
-    let (handle, data_dir) = (handle.clone(), Arc::downgrade(data_dir));
+/// Makes the first attempt to raise the level. If a member is missing, a task goes on trying, and
+/// so does the next run.
+pub(crate) async fn raise_level(handle: &MemberHandle, data_dir: &Arc<DataDir>, origin: Origin) {
+    let is_done = try_raise_level(handle, origin).await;
+
+    let handle = handle.clone();
+    let data_dir = Arc::downgrade(data_dir);
     task::spawn(async move {
-        while !is_done && !handle.has_stopped() && !try_raise_level(&handle, is_unanimous).await {
-            let pause = handle.config().raft.election;
-            tokio::time::sleep(pause).await;
+        if !is_done {
+            keep_trying(&handle, origin).await;
         }
+
         if let Some(data_dir) = data_dir.upgrade().filter(|_| !handle.has_stopped()) {
             // After a failure, the next run finds out again that nothing is left to do.
             let _ = data_dir.set_founder(false);
@@ -54,21 +51,46 @@ pub(crate) async fn start_at_highest_level(
     });
 }
 
+/// The same for a member that begins to serve without a leader, and must not wait for an attempt.
+pub(crate) fn raise_level_later(handle: &MemberHandle) {
+    let handle = handle.clone();
+    task::spawn(async move { keep_trying(&handle, Origin::Existing).await });
+}
+
+async fn keep_trying(handle: &MemberHandle, origin: Origin) {
+    while !handle.has_stopped() && !try_raise_level(handle, origin).await {
+        let pause = handle.config().raft.election;
+        tokio::time::sleep(pause).await;
+    }
+}
+
 /// Tries once; returns whether another attempt is pointless.
-async fn try_raise_level(handle: &MemberHandle, is_unanimous: bool) -> bool {
-    let mut levels = levels(handle).await;
-    let is_complete = levels.members.values().all(Option::is_some);
-    if is_unanimous && levels.active < FormatLevel::REPAIR {
-        for highest in levels.members.values_mut() {
-            highest.get_or_insert(FormatLevel::REPAIR);
-        }
+async fn try_raise_level(handle: &MemberHandle, origin: Origin) -> bool {
+    // Most startups end here, and ask no other member.
+    if origin == Origin::Existing && handle.own_report().active_level >= AUTOMATIC_LEVEL {
+        return true;
     }
-    match levels.finalize() {
-        Ok(None) | Err(NotFinalizable::Older { .. }) => true,
-        Err(NotFinalizable::Silent(_)) => false,
-        Ok(Some(raise)) => {
-            let applied = handle.propose(Operation::RaiseLevel(raise)).await;
-            applied.is_ok() && is_complete
-        }
+
+    let levels = levels(handle).await;
+    let level = match levels.next_step(origin) {
+        Step::Raise(level) => level,
+        Step::Wait => return false,
+        Step::Done => return true,
+    };
+    if origin == Origin::Existing && !has_asked_all(handle, &levels).await {
+        return false;
     }
+
+    let applied = handle.propose(Operation::RaiseLevel(RaiseLevel { level: level.0 })).await;
+    applied.is_ok() && Levels { active: level, ..levels }.next_step(origin) == Step::Done
+}
+
+/// A member that is behind may not have known all others when it asked them.
+async fn has_asked_all(handle: &MemberHandle, levels: &Levels) -> bool {
+    if handle.read_barrier().await.is_err() {
+        return false;
+    }
+
+    let members = handle.own_report().members;
+    members.iter().all(|member| levels.members.contains_key(&member.member_id()))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use config::Config;
 use futures_util::future::BoxFuture;
+use replication::upgrade::Origin;
 use state::command::Operation;
 use tokio::time::timeout;
 
@@ -26,12 +27,17 @@ impl Running {
             if self.handle.is_standby()
                 && self.handle.own_row().is_some_and(|own| own.has_started())
             {
+                upgrade::raise_level_later(&self.handle);
+
                 // It serves its old data even if it is cut off. The applier publishes it when there is a leader.
                 return timeout(2 * config.raft.election, publishing).await.unwrap_or(Ok(()));
             }
             tokio::select! {
                 published = publishing => published?,
-                () = own_place::until_survivor(&self.handle), if config.waits_for_place() => return Ok(()),
+                () = own_place::until_survivor(&self.handle), if config.waits_for_place() => {
+                    upgrade::raise_level_later(&self.handle);
+                    return Ok(());
+                }
             }
             if self.handle.inspect(|it| it.tables.members.iter().count() == 1) {
                 // A caller may be about to prove that this member has bootstrapped although its cluster exists.
@@ -39,12 +45,19 @@ impl Running {
             }
             // The first members of a cluster find no version. Later on, only the leader changes it.
             let is_new = self.handle.status().cluster_version.is_none();
-            if is_new || self.data_dir.is_founder() {
+            if is_new {
                 self.data_dir.set_founder(true)?;
-                let is_unanimous =
-                    is_new && config.waits_for_place() && !self.data_dir.marks().was_restored();
-                upgrade::start_at_highest_level(&self.handle, &self.data_dir, is_unanimous).await;
             }
+
+            let is_unanimous =
+                is_new && config.waits_for_place() && !self.data_dir.marks().was_restored();
+            let origin = match self.data_dir.is_founder() {
+                true if is_unanimous => Origin::Unanimous,
+                true => Origin::New,
+                false => Origin::Existing,
+            };
+            upgrade::raise_level(&self.handle, &self.data_dir, origin).await;
+
             if let Some(version) =
                 is_new.then(|| cluster_version::correction(&self.handle)).flatten()
             {

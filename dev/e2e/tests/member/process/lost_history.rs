@@ -222,8 +222,7 @@ fn tokens_and_backups_of_format_level_3_outlive_the_upgrade() {
     let mut member = of_level_3(if cfg!(feature = "rocksdb") { "rocksdb" } else { "memory" });
     assert_eq!(restore(&member, ["default", "shop"]).1, ["default", "shop"]);
     member.serve();
-    assert!(ok(&member, "default", "upgrade status").contains("level 3 is active"));
-    ok(&member, "default", "upgrade finalize");
+    assert!(ok(&member, "default", "upgrade status").contains("level 5 is active"));
     create(&member, "new", "nobody");
     secure(&member, "new");
     let token = |name| std::fs::read_to_string(member.folder().join(name)).expect("a token");
@@ -236,21 +235,4 @@ fn tokens_and_backups_of_format_level_3_outlive_the_upgrade() {
     let (printed, owners) = restore(&member, keyspaces);
     assert_eq!(owners, ["upgraded"; 3]);
     assert!(!printed.contains("warning"), "{printed}");
-}
-
-#[test]
-fn a_tenant_without_a_random_id_does_not_get_the_backups_of_a_lost_one() {
-    let mut member = of_level_3("memory");
-    member.serve();
-    restart_after(&mut member, "cp -r data old");
-    create(&member, "alice", "nobody");
-    save(&member, "alice", "of-alice");
-    restart_after(&mut member, "rm -r data; mv old data");
-    create(&member, "bob", "nobody");
-    member.wait_for_line("are not those of this data");
-    save(&member, "default", "with-bob");
-    member.stop();
-    let (printed, owners) = restore(&member, ["bob"]);
-    assert_eq!(owners, [""]);
-    assert!(printed.contains("keyspace bob has no backup"), "{printed}");
 }

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! testdata/releases/0.1.0-memory.tar.gz ─▶ a member of this build ─▶ what clients read ═ that of a new member
-//!                              formats ═ those in the archive: the release can still open them
+//!                              formats ═ those in the archive, from format level 5 on
 //! ```
 //!
 //! Before a release, `UPDATE_GOLDENFILES=1` adds the archives of its version and format level. Existing ones are never replaced.
-//! A format changes only when the operator raises the format level.
+//! Data below format level 5 rises to it. After that, a format changes only when the operator
+//! raises the level.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,6 +26,8 @@ use testkit::client::put;
 use testkit::files::{HOME, LOG, SNAPSHOTS};
 use testkit::finished::run;
 use testkit::programs::metastore;
+
+use super::keyspaces::ok;
 
 /// Small files, and a state that is saved after the first megabyte of log.
 const FLAGS: [&str; 2] = ["--log-segment-bytes=1048576", "--snapshot-log-bytes=1048576"];
@@ -62,18 +65,19 @@ async fn compare_with_releases(engine: &str) {
         let old = open(&archive, &flags);
         assert_eq!(read(&old).await, expected, "{}", archive.display());
         old.kv().await.put(put("after", "the upgrade")).await.expect("it can be changed");
+
+        let status = ok(&old, "default", "upgrade status");
+        assert!(status.contains("level 5 is active"), "{}: {status}", archive.display());
+
         let old = old.stopped().await;
+        assert!(old.data_dir().join("member").exists(), "{}", archive.display());
+
         let released = tempfile::tempdir().expect("make a directory");
         tar(&["--extract", "--gzip", "--file"], &archive, released.path());
         let released = formats(&released.path().join("data"));
-        assert_eq!(formats(&old.data_dir()), released, "{}", archive.display());
-        let has_moved = old.data_dir().join("member").exists();
-        assert_eq!(
-            has_moved,
-            archive.to_string_lossy().contains("-level"),
-            "{}",
-            archive.display()
-        );
+        if archive.to_string_lossy().contains("-level5-") {
+            assert_eq!(formats(&old.data_dir()), released, "{}", archive.display());
+        }
         if archive == present {
             assert_eq!(formats(&new.data_dir()), released, "a new format needs a new level");
         }

@@ -131,7 +131,8 @@ async fn check(
     {
         let message =
             format!("a new member needs format level {PLACES_LEVEL}, which is not active");
-        let advice = "Upgrade all members without changing their number, run `upgrade finalize`, and try again.";
+        let advice =
+            "It is activated once all members respond. `upgrade status` shows who is missing.";
         // A new cluster activates it a moment after its startup.
         return Err(Obstacle::Passing(Failure::error(message).advise(advice)));
     }

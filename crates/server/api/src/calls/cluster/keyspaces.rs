@@ -197,8 +197,7 @@ impl ClusterApi {
         if cluster.format_level < FormatLevel::REPAIR
             && configure.connections_max.take().is_some_and(|count| count != 0)
         {
-            let why =
-                "a limit on connections needs format level 4: run `metastorectl upgrade finalize`";
+            let why = "a limit on connections needs format level 4, which is activated once all members respond";
             return Err(KeyspaceError::Invalid(why.to_owned()));
         }
         let check_port = |offset| check_port(&self.config(), offset);

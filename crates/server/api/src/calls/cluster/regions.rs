@@ -229,7 +229,7 @@ fn warnings(tables: &Tables, responses: &Responses, own_region: &str) -> Vec<Str
         warnings.push(format!("The preferred region {preferred} has no voter."));
     }
     if !own_region.is_empty() && tables.format_level < FormatLevel::REGIONS {
-        warnings.push("--region has no effect before `metastorectl upgrade finalize`.".to_owned());
+        warnings.push("--region has no effect before all members respond.".to_owned());
     }
     warnings
 }

@@ -96,7 +96,7 @@ impl ClusterApi {
 /// What the log of the cluster says.
 fn recorded(tables: &Tables, now: ClusterTime) -> Vec<RepairFinding> {
     if tables.format_level < FormatLevel::REPAIR {
-        // A new cluster raises its level by itself, and no cluster can before all members respond.
+        // A cluster raises its level by itself, once all members respond.
         if !tables.members.iter().all(has_served) {
             let what = "Nothing is repaired automatically before all members have joined";
             return vec![RepairFinding::note(
@@ -105,8 +105,8 @@ fn recorded(tables: &Tables, now: ClusterTime) -> Vec<RepairFinding> {
             )];
         }
 
-        let what = "Nothing is repaired automatically until `metastorectl upgrade finalize`";
-        return vec![RepairFinding::note(what.to_owned(), "Run it once all members are upgraded")];
+        let what = "Nothing is repaired automatically before all members respond";
+        return vec![RepairFinding::note(what.to_owned(), "`upgrade status` shows who is missing")];
     }
     let mut found = Vec::new();
     for (id, cause) in &tables.repairs.held {
@@ -142,8 +142,8 @@ fn set_aside(data_dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn an_upgrade_that_is_not_finalized_is_named() {
+fn a_format_level_without_repairs_is_named() {
     let at = |format_level| recorded(&Tables { format_level, ..Tables::default() }, ClusterTime(0));
-    assert!(at(FormatLevel::REGIONS)[0].what.contains("upgrade finalize"));
+    assert!(at(FormatLevel::REGIONS)[0].what.contains("all members respond"));
     assert_eq!(at(FormatLevel::REPAIR), []);
 }

@@ -71,14 +71,14 @@ impl KeyspaceApi {
         caller: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<Reply<String>> {
-        // An older member would take it for a JSON web token.
+        // Format level 4 has added this kind.
         let kind =
             if self.can_revoke_tokens() { TokenKind::Session } else { TokenKind::Configured };
         self.log_in(None, caller, request, kind).await
     }
 
     /// Revokes the token of the caller on all members. Returns whether it could: a JSON web token cannot be revoked, and no token
-    /// before the upgrade is finalized.
+    /// below format level 4.
     pub async fn end_session(&self, caller: &Caller) -> Result<bool> {
         let principal = self.identify(caller).await?;
         let is_simple = |token: &&Token| token.is_session() || self.shared.jwt.is_none();
