@@ -34,14 +34,8 @@ impl Prices {
     /// retry and the write buffer.
     pub const WITH_FILES: Prices = Prices { deletion_bytes: 64, key_copies: 0, value_copies: 4 };
 
-    /// `has_older_members` is whether a member may run 0.3.0 or an earlier release.
-    pub fn of(is_resident: bool, has_older_members: bool) -> Prices {
-        match (is_resident, has_older_members) {
-            (true, false) => Prices::IN_MEMORY,
-            (false, false) => Prices::WITH_FILES,
-            (true, true) => Prices { deletion_bytes: 320, ..Prices::IN_MEMORY },
-            (false, true) => Prices { deletion_bytes: 512, key_copies: 9, ..Prices::WITH_FILES },
-        }
+    pub fn of(is_resident: bool) -> Prices {
+        if is_resident { Prices::IN_MEMORY } else { Prices::WITH_FILES }
     }
 
     /// The price of deleting these keys.
@@ -139,7 +133,7 @@ fn of_deletion(view: &ReadView, range: &KeyRange, prev_kv: bool, prices: Prices)
 
     ApplyCost {
         bytes: prices.of_deleting(all) + response_bytes,
-        leased_bytes: Prices::of(view.keeps_values_resident(), false).of_deleting(leased),
+        leased_bytes: Prices::of(view.keeps_values_resident()).of_deleting(leased),
         deleted_keys: all.entries,
     }
 }

@@ -70,10 +70,6 @@ pub struct MemoryUsage {
     pub is_resident: bool,
     /// The price of deleting all keys that have a lease.
     pub leased_bytes: u64,
-    /// Members of an older release may use so much more for the same keys, unless they are full.
-    pub older_keys_bytes: u64,
-    /// They need so much more for the same history, whether or not they have it.
-    pub older_history_bytes: u64,
     pub versions: u64,
     pub live_keys: u64,
     /// The least room of the other voters.
@@ -385,21 +381,6 @@ mod tests {
         let room = planner.plan_applying(leased(252), Prices::WITH_FILES);
         let for_deleting = |mib: u64| ApplyCost { leased_bytes: mib << 20, ..ApplyCost::default() };
         assert_eq!([0, 252].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
-    }
-
-    #[test]
-    fn deletions_leave_older_members_their_room() {
-        let free_mib = |used: u64, keys: u64, history: u64| {
-            let usage = MemoryUsage {
-                older_keys_bytes: keys << 20,
-                older_history_bytes: history << 20,
-                ..usage(used << 20, 0)
-            };
-            planner(128 << 20, 16 << 20).plan_applying(usage, Prices::WITH_FILES).free_bytes >> 20
-        };
-
-        assert_eq!([free_mib(30, 0, 0), free_mib(30, 30, 6)], [86, 50]);
-        assert_eq!([free_mib(68, 68, 0), free_mib(68, 68, 3), free_mib(114, 0, 0)], [4, 1, 2]);
     }
 
     #[test]

@@ -28,7 +28,7 @@
 //! | `snapshots` | sends and receives snapshots |
 //! | `requests`, `reports`, `hashes`, [`takeover`] | single requests, and what members ask each other with them |
 //! | [`etcd`] | asks the peer port of an etcd |
-//! | `releases` | knows which members may run 0.3.0 |
+//! | `releases` | rejects the members whose release is too old |
 //! | `remaining_etcd` | stops the members of etcd after a takeover |
 //! | `round_trips` | measures the distance to a member |
 
@@ -251,26 +251,11 @@ impl Peers {
         links.entry(from).or_insert_with(|| Link::start(self, from, urls)).set_listed(urls);
     }
 
-    /// Whether a member may run 0.3.0 or an earlier release, which needs more memory for a
-    /// deletion. One that has never started does not count.
-    pub(crate) fn has_older_members(&self) -> bool {
-        let members = self.0.members.lock();
-        let releases = self.0.releases.lock();
-        let started = members.iter().filter(|it| !it.name.is_empty()).map(|it| it.member_id());
-        started.filter(|id| *id != self.0.member).any(|id| releases.may_be_older(id))
-    }
-
     /// Tells the other members how much memory this one has left.
     pub(crate) fn share_room(&self, own: SharedRoom) {
-        if !self.0.rooms.lock().take_own(Instant::now(), own) {
-            return;
-        }
-
-        // An older release would count the message as invalid.
-        let mut receivers = self.others();
-        receivers.retain(|member| !self.0.releases.lock().may_be_older(*member));
-        for member in receivers {
-            self.send(member, PeerLane::Control, PeerMessage::Room(own).encode());
+        let is_due = self.0.rooms.lock().take_own(Instant::now(), own);
+        if is_due {
+            self.send_to_all(PeerLane::Control, &PeerMessage::Room(own).encode());
         }
     }
 

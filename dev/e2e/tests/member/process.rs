@@ -44,6 +44,7 @@ mod names;
 mod new_authority;
 mod no_quorum;
 mod offline;
+mod older_peer;
 #[cfg(feature = "rocksdb")]
 mod open_files;
 mod outvoted;

@@ -59,7 +59,7 @@ const KEY_COUNT_INTERVAL: Duration = Duration::from_millis(50);
 const KEY_ROOM_BYTES: u64 = 256;
 
 /// A clean stop saves the state if sweeps have removed so many changes since the last save.
-/// Fewer fit into the reserve of the smallest member, at the prices of any release.
+/// Fewer fit into the reserve of the smallest member.
 const REPLAYED_REMOVALS_MAX: u64 = 10_000;
 
 /// Decides when the state is saved, see the module.
@@ -384,8 +384,7 @@ impl StateSaver {
     }
 
     /// Spares the next startup the replay of large deletions and compactions. It would need their
-    /// memory again and leave the same holes, and an older release could be killed by it. The save
-    /// is cancelled at the `deadline`.
+    /// memory again and leave the same holes. The save is cancelled at the `deadline`.
     pub(crate) fn save_at_stop(&mut self, state: &State, deadline: Instant) {
         let removed = state.totals().removed_changes.saturating_sub(self.saved_removed_changes);
         let has_room = self.fits && self.method.has_room_to_save();

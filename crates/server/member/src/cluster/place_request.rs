@@ -83,7 +83,7 @@ async fn take_application(handle: &MemberHandle, request: &HeaderMap) -> Option<
         handle.config().timeouts.peer_dial,
         handle.peers.is_at_own_url(application.member_id(), request),
     );
-    if !request.contains_key(RUN) || call_back.await != Ok(true) {
+    if call_back.await != Ok(true) {
         return Some(application);
     }
     // The core thread may have ended.

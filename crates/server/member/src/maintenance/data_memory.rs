@@ -25,18 +25,6 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// The size of the data visits all keyspaces. While it cannot matter, it is taken only so often.
 const DATA_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What 0.3.0 needs beyond this release.
-#[derive(Clone, Copy, Default)]
-struct OlderExtra {
-    /// Of the memory of this process, which has started later and has emptier caches.
-    percent: u64,
-    /// For a superseded version. A deleted key has two.
-    version_bytes: u64,
-}
-
-const OLDER_IN_MEMORY: OlderExtra = OlderExtra { percent: 25, version_bytes: 90 };
-const OLDER_WITH_FILES: OlderExtra = OlderExtra { percent: 100, version_bytes: 180 };
-
 /// Gives each reading of the memory to the admission, with the room that the data leaves.
 #[derive(Clone)]
 pub struct DataMemory {
@@ -96,8 +84,7 @@ impl DataMemory {
         }
 
         let limit = shares.limit.unwrap_or(u64::MAX);
-        let has_older_members = self.handle.peers.has_older_members();
-        let usage = self.usage(used_bytes, has_older_members);
+        let usage = self.usage(used_bytes);
         self.report_data(usage.data_bytes);
 
         let admission = self.handle.admission();
@@ -110,7 +97,7 @@ impl DataMemory {
         self.handle.peers.share_room(self.planner.shared(usage));
         admission.set_others_filled(self.planner.are_others_filled(usage));
 
-        let prices = Prices::of(self.handle.config().engine == Engine::Memory, has_older_members);
+        let prices = Prices::of(self.handle.config().engine == Engine::Memory);
         admission.applying.set_room(self.planner.plan_applying(usage, prices));
         admission.set_memory(limit.saturating_sub(usage.claimed_bytes()), room);
         admission.close_stalled(Instant::now());
@@ -151,7 +138,7 @@ impl DataMemory {
     }
 
     /// Where the memory cannot be measured, an estimate counts.
-    fn usage(&mut self, measured: Option<u64>, has_older: bool) -> MemoryUsage {
+    fn usage(&mut self, measured: Option<u64>) -> MemoryUsage {
         let limit = self.handle.admission().shares().limit.unwrap_or(u64::MAX);
         let is_near = measured.is_none_or(|used| used > limit / 4);
 
@@ -166,15 +153,8 @@ impl DataMemory {
         let engine = handle.config().engine;
         let is_resident = engine == Engine::Memory;
         let data_bytes = size.loaded_bytes(engine, footprint);
-        let leased_bytes = Prices::of(is_resident, false).of_deleting(footprint.leased_keys);
-        let superseded = size.versions.saturating_sub(footprint.live_keys);
-
+        let leased_bytes = Prices::of(is_resident).of_deleting(footprint.leased_keys);
         let used_bytes = measured.unwrap_or(data_bytes + capacity.overhead_bytes);
-        let older = match (has_older, is_resident) {
-            (false, _) => OlderExtra::default(),
-            (true, true) => OLDER_IN_MEMORY,
-            (true, false) => OLDER_WITH_FILES,
-        };
 
         MemoryUsage {
             used_bytes,
@@ -186,8 +166,6 @@ impl DataMemory {
             has_garbage: handle.reader().inspect(|published| published.has_garbage),
             is_resident,
             leased_bytes,
-            older_keys_bytes: used_bytes / 100 * older.percent,
-            older_history_bytes: superseded * older.version_bytes,
             versions: size.versions,
             live_keys: footprint.live_keys,
             others: handle.peers.room_of_others(),

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A clone at another address has the ids of the original, and can call all members. What it says could fence them or keep them from
-//! an election. Callers of older releases name no run, and count as they are.
+//! an election.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Peers {
 
     /// Whether the sender of a request responds at a peer URL of `member`.
     pub(crate) async fn is_at_own_url(&self, member: MemberId, request: &HeaderMap) -> bool {
-        let Some(run) = request.get(RUN) else { return true };
+        let Some(run) = request.get(RUN) else { return false };
         let mut urls = self.urls_of(member);
         if urls.is_empty() {
             urls = self.0.announced.lock().get(&member).cloned().unwrap_or_default();

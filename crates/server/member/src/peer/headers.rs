@@ -17,8 +17,8 @@ pub(crate) const ENTRY: &str = "x-metastore-entry";
 pub(super) const VERSION: &str = "x-metastore-version";
 pub(super) const ACTIVE_LEVEL: &str = "x-metastore-active-level";
 pub(super) const HIGHEST_LEVEL: &str = "x-metastore-highest-level";
-/// In a handshake: the sender deletes keys with bounded buffers. Releases up to 0.3.0 do not send
-/// it.
+/// In every handshake since 0.4.0. A member rejects a handshake without it, and 0.4.0 takes its
+/// sender for one that needs more memory.
 pub(super) const PACKED_HISTORY: &str = "x-metastore-packed-history";
 /// In a handshake: how often the sender's process has reloaded its certificates.
 pub(super) const CERTIFICATE_CHANGES: &str = "x-metastore-certificate-changes";

@@ -9,7 +9,8 @@
 //!
 //! Each request names cluster, sender and receiver. One of another cluster, or for another member, is refused with 412, and
 //! one of a member whose removal is recorded with 410: it then knows that it may stop. A stream of a process that is not
-//! [at its peer URL](super::callers) is refused with 421.
+//! [at its peer URL](super::callers) is refused with 421, and one of a release that is
+//! [too old](super::releases) with 426.
 
 use std::sync::Arc;
 
@@ -151,6 +152,8 @@ async fn stream(
     mut body: Body,
 ) -> Result<StatusCode, Refusal> {
     let from = sender(&peers, &headers)?;
+    peers.0.releases.lock().check(from, &headers)?;
+
     let calling = peers.0.call_backs.read().await;
     check_caller(&peers, from, &headers).await?;
     let mut reader = FrameReader::default();

@@ -70,7 +70,6 @@ impl LaneConnection {
         let mut request = request.body(body).expect("all parts are valid");
         let handshake = peers.own_report().handshake(peers.0.member, target.id);
         request.headers_mut().extend(encode_handshake(handshake));
-        peers.0.releases.lock().add_to_handshake(peers.0.member, request.headers_mut());
         request
     }
 

@@ -373,7 +373,6 @@ impl LaneTask {
             }
             StatusCode::PRECONDITION_FAILED => match reports::id(headers, CLUSTER) {
                 Some(cluster) if cluster != self.peers.0.cluster.0 => Err(LaneError::OtherCluster),
-                // Older releases do not name their cluster.
                 _ => Err(LaneError::OtherIdentity),
             },
             StatusCode::MISDIRECTED_REQUEST => Err(LaneError::NotFound),

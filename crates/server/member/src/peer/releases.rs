@@ -1,64 +1,39 @@
-//! Which members pack their history, as every release after 0.3.0 does.
+//! Rejects the members whose release is too old to share a cluster with this one.
 //!
-//! A handshake lists all that its sender knows of. So a member that restarts while another is down
-//! learns about that one from the third.
+//! Their format level does not show that, because some of them read level 5 too. Members of etcd
+//! never get here: they send their messages to other paths.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, StatusCode};
 use state::MemberId;
 
 use super::headers::PACKED_HISTORY;
+use super::incoming::Refusal;
+
+/// The members whose rejection is logged. A cluster has fewer, but a caller can name any id.
+const REJECTED_MAX: usize = 64;
+
+const TOO_OLD: &str = "runs a release before 0.4.0, and is rejected: install 0.4.0 on all members \
+                       first, or stop all members and install this release on each";
 
 #[derive(Debug, Default)]
 pub(super) struct Releases {
-    is_packing: BTreeMap<MemberId, bool>,
+    /// A rejected member connects again several times a second, and is logged only once.
+    rejected: BTreeSet<MemberId>,
 }
 
 impl Releases {
-    pub(super) fn may_be_older(&self, member: MemberId) -> bool {
-        self.is_packing.get(&member) != Some(&true)
-    }
-
-    /// What a member has said itself counts more than what others say about it.
-    pub(super) fn take_handshake(&mut self, from: MemberId, headers: &HeaderMap) {
-        let listed = headers.get(PACKED_HISTORY);
-        self.is_packing.insert(from, listed.is_some());
-
-        let listed = listed.and_then(|it| it.to_str().ok()).unwrap_or_default();
-        for id in listed.split(',').filter_map(|id| u64::from_str_radix(id, 16).ok()) {
-            self.is_packing.entry(MemberId(id)).or_insert(true);
+    pub(super) fn check(&mut self, from: MemberId, handshake: &HeaderMap) -> Result<(), Refusal> {
+        if handshake.contains_key(PACKED_HISTORY) {
+            self.rejected.remove(&from);
+            return Ok(());
         }
+
+        if self.rejected.len() < REJECTED_MAX && self.rejected.insert(from) {
+            tracing::error!(%from, "another member {TOO_OLD}");
+        }
+
+        Err((StatusCode::UPGRADE_REQUIRED, format!("{from} {TOO_OLD}\n")))
     }
-
-    pub(super) fn add_to_handshake(&self, own: MemberId, headers: &mut HeaderMap) {
-        let others = self.is_packing.keys().filter(|id| **id != own && !self.may_be_older(**id));
-        let ids: Vec<_> = others.chain([&own]).map(|id| format!("{:x}", id.0)).collect();
-
-        let value = HeaderValue::from_str(&ids.join(",")).expect("digits and commas are valid");
-        headers.insert(PACKED_HISTORY, value);
-    }
-}
-
-#[test]
-fn a_member_learns_of_an_absent_one_unless_it_knows_better() {
-    let [first, second, absent] = [1, 2, 0xab].map(MemberId);
-    let handshake = |releases: &Releases, own| {
-        let mut headers = HeaderMap::new();
-        releases.add_to_handshake(own, &mut headers);
-        headers
-    };
-
-    let mut of_second = Releases::default();
-    of_second.take_handshake(absent, &handshake(&Releases::default(), absent));
-
-    let mut restarted = Releases::default();
-    assert!(restarted.may_be_older(absent));
-    restarted.take_handshake(second, &handshake(&of_second, second));
-    assert!(!restarted.may_be_older(absent) && !restarted.may_be_older(second));
-
-    restarted.take_handshake(absent, &HeaderMap::new());
-    restarted.take_handshake(second, &handshake(&of_second, second));
-    assert!(restarted.may_be_older(absent));
-    assert_eq!(handshake(&restarted, first)[PACKED_HISTORY], "2,1");
 }

@@ -4,15 +4,16 @@
 //! GET /members                       the report: etcd's list of members, with further headers and `appliedIndex`
 //! X-Etcd-Cluster-Id: cdf818194e3a8c32
 //! X-Metastore-Active-Level: 1
-//! X-Metastore-Highest-Level: 2
+//! X-Metastore-Highest-Level: 5
 //! [{"id":10276657743932975437,"peerURLs":["http://a:2380"],"name":"a","clientURLs":["http://a:2379"],"appliedIndex":120}]
 //!
 //! POST …/stream/control              the handshake
-//! X-Metastore-Highest-Level: 2
+//! X-Metastore-Highest-Level: 5
 //! X-Metastore-Known-Index: 120
+//! X-Metastore-Packed-History: yes
 //! ```
 //!
-//! Members of format level 1 send none of the headers about levels and indexes, and ignore them.
+//! Members of etcd send none of the headers about levels and indexes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +38,7 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 use super::Peers;
 use super::headers::{
     ACTIVE_LEVEL, CERTIFICATE_CHANGES, CLUSTER, DATA_BYTES, DATA_VERSIONS, DIRECTORY, EPOCH_TERM,
-    FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION,
+    FROM, HIGHEST_LEVEL, KNOWN_INDEX, PACKED_HISTORY, VERSION,
 };
 use crate::capacity::DataSize;
 use crate::peer::requests::read_body;
@@ -143,7 +144,7 @@ fn is_zero(number: &u64) -> bool {
 #[derive(Debug)]
 pub struct ReceivedReport {
     pub report: ClusterReport,
-    /// Members of format level 1 do not say who they are.
+    /// Members of etcd do not say who they are.
     from: Option<MemberId>,
     /// Otherwise it runs etcd.
     pub is_metastore: bool,
@@ -255,7 +256,6 @@ impl Peers {
 
     /// Takes the handshake with which a member has connected.
     pub(super) fn take_handshake(&self, from: MemberId, headers: &HeaderMap) {
-        self.0.releases.lock().take_handshake(from, headers);
         if let Some(count) = number(headers, CERTIFICATE_CHANGES)
             && let Some(link) = self.0.links.lock().get(&from)
         {
@@ -290,7 +290,10 @@ pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
         .filter(|term| *term != 0)
         .map(|term| (EPOCH_TERM, term.to_string()));
     let directory = handshake.directory.map(|id| (DIRECTORY, format!("{:x}", id.0)));
-    headers(level.into_iter().chain(known).chain(epoch).chain(directory))
+
+    // 0.4.0 reads the value as a list of further members that send the header, and skips this word.
+    let packed = [(PACKED_HISTORY, "yes".to_owned())];
+    headers(level.into_iter().chain(known).chain(epoch).chain(directory).chain(packed))
 }
 
 pub(super) fn read_handshake(headers: &HeaderMap) -> Handshake {

@@ -30,7 +30,7 @@ fn other_member(headers: &'static str, members: impl Fn(&str) -> String) -> Stri
     url
 }
 
-const METASTORE: &str = "X-Etcd-Cluster-ID: c1\r\nX-Metastore-Version: 0.1.0\r\n";
+const METASTORE: &str = "X-Etcd-Cluster-ID: c1\r\nX-Metastore-Version: 0.4.0\r\n";
 const OWN_URL: &str = "http://127.0.0.1:1";
 
 /// The step of the member `new` after it has asked another one.

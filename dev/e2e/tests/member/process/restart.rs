@@ -142,7 +142,6 @@ async fn a_restart_with_much_data_uses_at_most_three_tenths_more_memory() {
     assert!(after < before / 10 * 13, "{after} bytes after a restart, {before} before");
 }
 
-/// An older release needs more memory to replay a deletion than this one has admitted it with.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_start_after_a_clean_stop_does_not_repeat_a_large_compacted_deletion() {

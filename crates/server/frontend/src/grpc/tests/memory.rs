@@ -255,7 +255,7 @@ async fn a_small_command_that_would_exceed_the_memory_stays_out_of_the_log() {
         }
 
         let set_room = |free_bytes| {
-            let prices = Prices::of(member.handle.reader().keeps_values_resident(), false);
+            let prices = Prices::of(member.handle.reader().keeps_values_resident());
             let room = ApplyRoom { free_bytes, leased_bytes: 0, overdraft_bytes: 0, prices };
             // The second sample contains all commands so far.
             (0..2).for_each(|_| member.handle.admission().applying.set_room(room));
