@@ -96,7 +96,7 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
     if source.is_installing {
         return Err(NotRecoverable::Installing(MemberId(source.member)));
     }
-    if source.can_rehearse && source.is_unconfirmed() && fork_of(source).is_none() {
+    if source.is_unconfirmed() && fork_of(source).is_none() {
         return Err(NotRecoverable::Applying(MemberId(source.member)));
     }
     let (mut survivors, mut directories) = (BTreeMap::new(), BTreeMap::new());
@@ -171,8 +171,6 @@ fn fate(survivor: &Position, source: &Position) -> Result<Fate, NotRecoverable> 
             _ if survivor.spare_directory.is_some() && survivor.knows(source.member) => {
                 Ok(Fate::StartsOver)
             }
-            // Two older releases have compared their logs in their conditions.
-            _ if source.spare_directory.is_none() => Ok(Fate::Follows),
             _ => Ok(Fate::LeftOut),
         },
     }
@@ -235,14 +233,13 @@ fn has_quorum(source: &Position, candidate: Option<(Term, u64)>, positions: &[Po
     is_majority(&votes_here) || is_majority(&votes_elsewhere)
 }
 
-/// Whether the release and the directory of a member may take the data of the source.
+/// Whether the directory of a member may take the data of the source.
 fn may_follow(position: &Position, source: &Position) -> bool {
     let loses_encryption = position.is_fenced
         && source.encrypted.contains(&position.member)
         && !position.directory.is_some_and(|it| it.is_encrypted);
-    // An older release cannot read registrations, and only a registration lifts a fence.
-    let fits_level =
-        if source.directory.is_some() { position.can_rehearse } else { !position.is_fenced };
+    // Only a registration lifts a fence.
+    let fits_level = source.directory.is_some() || !position.is_fenced;
     position.member == source.member
         || source.knows(position.member) && fits_level && !loses_encryption
 }
@@ -269,7 +266,7 @@ fn check_connections(
 ) -> Result<(), NotRecoverable> {
     for (from, to) in [(source, survivor), (survivor, source)] {
         let reaches = from.contacts.iter().any(|it| it.is_peer && it.member == to.member);
-        if from.can_rehearse && from.member != to.member && !reaches {
+        if from.member != to.member && !reaches {
             return Err(NotRecoverable::Unreachable(MemberId(from.member), MemberId(to.member)));
         }
     }

@@ -38,7 +38,7 @@ impl Cluster {
         self.expect_recovery(&recovery, &positions);
         self.disturb_plan(&recovery)?;
         let election_ms = self.settings.election_ticks as u64 * HEARTBEAT_MS;
-        let mut procedure = Procedure::new(&recovery, &positions, election_ms);
+        let mut procedure = Procedure::new(&recovery, election_ms);
         for round in 0.. {
             let mut responses = Vec::new();
             for (id, step) in procedure.requests() {

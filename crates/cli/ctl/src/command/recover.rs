@@ -48,7 +48,7 @@ impl Recover {
         let (endpoint, mut plan) =
             first_response(&context, async |cluster| cluster.recover(request.clone()).await)
                 .await?;
-        let warnings = veto::ask_others(&context, &endpoint, &request, &plan).await?;
+        let warnings = veto::ask_others(&context, &endpoint, &plan).await?;
         plan.warnings.extend_from_slice(&warnings);
         if output.format != Format::Json {
             print_plan(&plan, asked)?;
@@ -62,7 +62,7 @@ impl Recover {
             context.confirm("This begins a new epoch, and cannot be undone")?;
             if context.asks() {
                 // The operator may have taken long.
-                veto::ask_others(&context, &endpoint, &request, &plan).await?;
+                veto::ask_others(&context, &endpoint, &plan).await?;
             }
             let confirmed = RecoverRequest { confirmation: plan.confirmation, ..request };
             plan = carry_out(&context, &endpoint, confirmed).await?;

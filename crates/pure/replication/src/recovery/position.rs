@@ -55,7 +55,7 @@ pub struct Position {
     /// If it leads: itself, and the members that have responded within an election timeout and are not fenced.
     #[prost(btree_map = "uint64, message", tag = "30")]
     pub alive: BTreeMap<u64, crate::quorum::LastResponse>,
-    /// Older releases know neither a rehearsal nor the fields below.
+    /// Always true, and not read. Without it, 0.4.0 asks for a step that this release lacks.
     #[prost(bool, tag = "16")]
     pub can_rehearse: bool,
     /// The members whose registered directories are encrypted.
@@ -76,7 +76,7 @@ pub struct Position {
     /// Where its last terms begin, oldest first. Nothing is known before the first. One without an id stands for the time before ids.
     #[prost(message, repeated, tag = "22")]
     pub term_ids: Vec<TermStart>,
-    /// The directory with which it would start over. `None` for the releases that cannot, which send no `term_ids` either.
+    /// The directory with which it would start over. `None` for a waiting process that cannot.
     #[prost(message, optional, tag = "23")]
     pub spare_directory: Option<Registration>,
     /// The members whose committed entries its log is proved to have.
@@ -88,7 +88,8 @@ pub struct Position {
     /// It only waits for the mount of its log, which may be the newest.
     #[prost(bool, tag = "26")]
     pub lacks_mount: bool,
-    /// It has room for new data, and its disk does not hang. `None` for older releases.
+    /// It has room for new data, and its disk does not hang. `None` for 0.4.0, and for a
+    /// process that waits for its admission.
     #[prost(bool, optional, tag = "27")]
     pub can_store: Option<bool>,
 }

@@ -7,8 +7,6 @@
 //!
 //! The caller sends the requests and reads the clock. It may vanish at any time, because the members keep their own deadlines.
 
-use std::collections::BTreeSet;
-
 use prost::Message as _;
 use state::recovery::Recovery;
 use state::{MemberId, Term};
@@ -20,8 +18,6 @@ use super::{Position, Stage};
 pub struct Procedure {
     recovery: Recovery,
     plan: u32,
-    /// The survivors that run a release without rehearsals.
-    older: BTreeSet<u64>,
     limits: Limits,
     phase: Phase,
 }
@@ -49,8 +45,6 @@ pub enum Step {
     Rehearse,
     /// Enter the new lineage, if that promise still holds.
     Begin,
-    /// Both at once. Older releases know only this step.
-    BeginUnrehearsed,
 }
 
 /// Why an attempt has not succeeded.
@@ -116,12 +110,10 @@ impl Failed {
 }
 
 impl Procedure {
-    /// For the plan that was made from these positions.
-    pub fn new(recovery: &Recovery, positions: &[Position], election_ms: u64) -> Procedure {
+    pub fn new(recovery: &Recovery, election_ms: u64) -> Procedure {
         Procedure {
             recovery: recovery.clone(),
             plan: plan_id(recovery),
-            older: positions.iter().filter(|it| !it.can_rehearse).map(|it| it.member).collect(),
             limits: Limits::new(election_ms),
             phase: Phase::Planned,
         }
@@ -134,13 +126,11 @@ impl Procedure {
 
     /// The next round: each member takes its step, if it has one, and responds with its position.
     pub fn requests(&self) -> Vec<(MemberId, Option<Step>)> {
-        let step = |id| match (self.phase, id == self.recovery.source, self.older.contains(&id)) {
-            (Phase::Planned, _, false) => Some(Step::Rehearse),
-            (Phase::Electing { has_begun: false, .. }, true, false) => Some(Step::Begin),
-            // The other survivors of this release begin when the source asks for their votes.
-            (Phase::Electing { has_begun: false, .. }, true, true)
-            | (Phase::Electing { has_begun: true, .. } | Phase::Applying { .. }, false, true) => {
-                Some(Step::BeginUnrehearsed)
+        let step = |id: u64| match self.phase {
+            Phase::Planned => Some(Step::Rehearse),
+            // The other survivors begin when the source asks for their votes.
+            Phase::Electing { has_begun: false, .. } if id == self.recovery.source => {
+                Some(Step::Begin)
             }
             _ => None,
         };
@@ -180,7 +170,6 @@ impl Procedure {
             match self.stage_of(position) {
                 Some(Stage::Rehearsed | Stage::Begun) => {}
                 _ if position.hears_leader => return Err(failed),
-                _ if self.older.contains(id) => {}
                 _ if now_ms > since_ms + self.limits.rehearsal_ms => return Err(failed),
                 // A member that has just started takes the request only after its first write.
                 _ => next = Phase::Rehearsing { since_ms },
@@ -205,7 +194,7 @@ impl Procedure {
         match source.map(|it| self.stage_of(it)) {
             Some(Some(Stage::Expired)) => Err(Failed::Expired(id)),
             // Without its promise, it also rejects a request that is still on its way.
-            Some(None) if !has_begun && !self.older.contains(&id.0) => Err(Failed::NotBegun(id)),
+            Some(None) if !has_begun => Err(Failed::NotBegun(id)),
             _ if now_ms > self.limits.plan_ms + self.limits.catch_up_ms => Err(Failed::Unknown(id)),
             Some(Some(Stage::Begun)) => Ok(Phase::Electing { heard_ms: now_ms, has_begun }),
             _ if now_ms > heard_ms + self.limits.promise_ms => Err(Failed::Unknown(id)),

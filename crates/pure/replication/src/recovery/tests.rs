@@ -18,10 +18,10 @@ fn source_of(positions: &[Position]) -> Result<u64, NotRecoverable> {
 
 #[test]
 fn the_source_has_the_newest_log_with_all_committed_entries() {
-    assert_eq!(source_of(&[standby(1, &[1, 2, 2], 1), standby(2, &[1, 2], 2)]), Ok(1));
-    assert_eq!(source_of(&[standby(1, &[1, 2, 2], 1), standby(2, &[1, 3], 1)]), Ok(2));
+    assert_eq!(source_of(&connected([standby(1, &[1, 2, 2], 1), standby(2, &[1, 2], 2)])), Ok(1));
+    assert_eq!(source_of(&connected([standby(1, &[1, 2, 2], 1), standby(2, &[1, 3], 1)])), Ok(2));
     // The entry of term 2 was committed in term 4, after the leader of term 3 was deposed.
-    assert_eq!(source_of(&[standby(1, &[1, 2], 2), standby(2, &[1, 3], 1)]), Ok(1));
+    assert_eq!(source_of(&connected([standby(1, &[1, 2], 2), standby(2, &[1, 3], 1)])), Ok(1));
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_member_that_has_only_bootstrapped_is_no_source() {
 
 #[test]
 fn members_that_leave_or_have_another_history_do_not_survive() {
-    let later = Term::first_of_lineage(1).0;
+    let later = Term::first_of_lineage(1).0 + 1;
     let leaving = Position { is_leaving: true, ..standby(3, &[1, later, later], 2) };
     let recovery =
         plan(&[standby(1, &[1, later], 2), standby(2, &[1, 1, 1], 3), leaving]).expect("a plan");
@@ -57,7 +57,7 @@ fn members_that_leave_or_have_another_history_do_not_survive() {
 fn recoveries_with_different_sources_have_different_lineages() {
     let lineage = |member| Term(plan(&[standby(member, &[1], 1)]).expect("a plan").term).lineage();
     assert_eq!([1, 2, 7].map(lineage), [0x1_0001, 0x1_0002, 0x1_0007]);
-    let again = [standby(1, &[Term::first_of_lineage(lineage(1)).0], 1)];
+    let again = [standby(1, &[Term::first_of_lineage(lineage(1)).0 + 1], 1)];
     assert_eq!(Term(plan(&again).expect("a plan").term).lineage(), 0x2_0001);
 }
 
@@ -70,10 +70,10 @@ fn emptied(member: u64) -> Position {
     registered(Position { member, is_fenced: true, ..Position::default() })
 }
 
-/// Members of this release that all reach each other.
+/// Members that all reach each other.
 fn connected<const COUNT: usize>(positions: [Position; COUNT]) -> [Position; COUNT] {
     let contacts: Vec<_> = positions.iter().map(|it| it.contact(true)).collect();
-    positions.map(|it| Position { can_rehearse: true, contacts: contacts.clone(), ..it })
+    positions.map(|it| Position { contacts: contacts.clone(), ..it })
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn fenced_members_survive_but_are_no_quorum() {
 
 #[test]
 fn voters_that_lack_a_committed_entry_are_no_quorum() {
-    let positions = [standby(7, &[1], 1), standby(8, &[1], 1), standby(1, &[1, 2], 2)];
+    let positions = connected([standby(7, &[1], 1), standby(8, &[1], 1), standby(1, &[1, 2], 2)]);
     assert_eq!(source_of(&positions), Ok(1));
 }
 
@@ -150,7 +150,7 @@ fn the_procedure_reports_only_what_it_knows() {
             ..it
         })
     };
-    let new = || Procedure::new(&recovery, &positions, 1_000);
+    let new = || Procedure::new(&recovery, 1_000);
     let rehearsed = at(Stage::Rehearsed);
     assert_eq!(new().take(0, &rehearsed[..1]), Some(Err(Failed::Rehearsal(MemberId(2)))));
     assert_eq!(new().take(60_000, &rehearsed), Some(Err(Failed::TooLate)));

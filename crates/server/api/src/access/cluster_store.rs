@@ -9,7 +9,7 @@ use member::cluster::{progress, quorum, reach, recovery, transfer_request};
 use member::handle::{MemberHandle, MemberInfo};
 use member::requests::messages::{ApplierMessage, CoreInput};
 use replication::quorum::Risk;
-use replication::recovery::{Contact, Failed, Position};
+use replication::recovery::{Contact, Failed};
 use state::members::MemberChange;
 use state::outcome::Outcome;
 use state::recovery::Recovery;
@@ -66,10 +66,9 @@ impl ClusterStore {
         &self,
         request: &Authorized<Survey>,
         plan: &Recovery,
-        positions: &[Position],
         surveyed: Instant,
     ) -> Result<(), Failed> {
-        recovery::recover(self.member_for(request), plan, positions, surveyed).await
+        recovery::recover(self.member_for(request), plan, surveyed).await
     }
 
     /// Whether this member has a leader and a vote. The metrics show that to everybody as well.

@@ -5,7 +5,6 @@
 //! GET  …/contacts             ─▶ Progress, with the members that it reaches
 //! POST …/recovery/rehearse    a Recovery ─▶ Progress after that step
 //! POST …/recovery/begin       the same
-//! POST …/recovery             both steps, from and to older releases
 //! ```
 
 mod contacts;
@@ -99,7 +98,7 @@ pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {
     let mut router = Router::new()
         .route(&format!("{PATH}/progress"), get(progress))
         .route(&format!("{PATH}/contacts"), get(contacts));
-    for step in [Step::Rehearse, Step::Begin, Step::BeginUnrehearsed] {
+    for step in [Step::Rehearse, Step::Begin] {
         let take = move |State(handle): State<MemberHandle>, headers: HeaderMap, body: Bytes| async move {
             sender(&handle.peers, &headers)?;
             let recovery = Recovery::decode(body)
@@ -115,7 +114,6 @@ pub(crate) fn path_of(step: Step) -> &'static str {
     match step {
         Step::Rehearse => "recovery/rehearse",
         Step::Begin => "recovery/begin",
-        Step::BeginUnrehearsed => "recovery",
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
-use replication::recovery::{Failed, Position, Procedure};
+use replication::recovery::{Failed, Procedure};
 use state::MemberId;
 use state::recovery::Recovery;
 use thread_group::Local;
@@ -37,8 +37,7 @@ pub fn survey(handle: &MemberHandle, is_for_recovery: bool) -> BoxFuture<'_, Sur
                 |error| tracing::debug!(%member, "no progress of a member: {error:#}"),
             );
             let progress = progress.ok()?;
-            if is_for_recovery && progress.position.can_rehearse && !progress.position.hears_leader
-            {
+            if is_for_recovery && !progress.position.hears_leader {
                 // It does not count as lost if this fails. The plan rejects a survivor without contacts.
                 return Some((member, contacts_of(handle, member).await.unwrap_or(progress)));
             }
@@ -48,7 +47,7 @@ pub fn survey(handle: &MemberHandle, is_for_recovery: bool) -> BoxFuture<'_, Sur
     })
 }
 
-/// Carries out the plan for these positions, whose survey has begun at `surveyed`. If the caller leaves during the rehearsal, nothing
+/// Carries out a plan whose survey has begun at `surveyed`. If the caller leaves during the rehearsal, nothing
 /// changes. After it, the survivors go on by themselves.
 ///
 /// # Errors
@@ -56,13 +55,11 @@ pub fn survey(handle: &MemberHandle, is_for_recovery: bool) -> BoxFuture<'_, Sur
 pub fn recover<'a>(
     handle: &'a MemberHandle,
     recovery: &'a Recovery,
-    positions: &'a [Position],
     surveyed: Instant,
 ) -> BoxFuture<'a, Result<(), Failed>> {
     Box::pin(async move {
         let in_ms = |time: Duration| u64::try_from(time.as_millis()).expect("below 2^64 ms");
-        let mut procedure =
-            Procedure::new(recovery, positions, in_ms(handle.config().raft.election));
+        let mut procedure = Procedure::new(recovery, in_ms(handle.config().raft.election));
         loop {
             let round = procedure.requests().into_iter().map(async |(member, step)| match step {
                 Some(step) => send(handle, member, step, recovery).await,

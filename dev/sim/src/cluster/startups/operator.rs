@@ -456,8 +456,7 @@ impl Site {
         };
         let source = self.listener_of(MemberId(recovery.source)).expect("it has responded");
         self.note_survey(source);
-        let (mut procedure, begun_ms) =
-            (Procedure::new(&recovery, &positions, 5 * HEARTBEAT_MS), self.now_ms);
+        let (mut procedure, begun_ms) = (Procedure::new(&recovery, 5 * HEARTBEAT_MS), self.now_ms);
         loop {
             let mut responses = Vec::new();
             for (id, step) in procedure.requests() {

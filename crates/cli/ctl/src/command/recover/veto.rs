@@ -15,9 +15,6 @@ use crate::regions;
 /// How long a member may take after `--dial-timeout`. One that is slower counts as lost.
 const RESPONSE_WAIT: Duration = Duration::from_secs(1);
 
-/// An older release takes a probe for the request of a plan, and objects with these words.
-const OBJECTIONS: [&str; 2] = ["leads or has a leader", "a majority of the voters responds"];
-
 /// Asks all endpoints but `planner`, and the client URLs of the members that the plan takes for lost. Returns warnings.
 ///
 /// # Errors
@@ -25,7 +22,6 @@ const OBJECTIONS: [&str; 2] = ["leads or has a leader", "a majority of the voter
 pub(super) async fn ask_others(
     context: &Context,
     planner: &str,
-    request: &RecoverRequest,
     plan: &RecoverResponse,
 ) -> Result<Vec<String>, Failure> {
     let lost = || plan.members.iter().filter(|member| member.progress.is_none());
@@ -33,9 +29,9 @@ pub(super) async fn ask_others(
     let urls: BTreeSet<_> = urls.filter(|url| *url != planner).collect();
     let cluster = plan.header.as_ref().map(|header| header.cluster_id);
     let (mut warnings, mut voting) = (BTreeSet::new(), BTreeSet::new());
-    let responses = join_all(urls.iter().map(|url| probe(context, url, request))).await;
+    let responses = join_all(urls.iter().map(|url| probe(context, url))).await;
     for (url, response) in urls.into_iter().zip(responses) {
-        let Some(RecoverResponse { header: Some(header), has_leader, can_vote, .. }) = response?
+        let Some(RecoverResponse { header: Some(header), has_leader, can_vote, .. }) = response
         else {
             continue;
         };
@@ -64,26 +60,14 @@ pub(super) async fn ask_others(
 }
 
 /// `None` if no member responds.
-async fn probe(
-    context: &Context,
-    url: &String,
-    request: &RecoverRequest,
-) -> Result<Option<RecoverResponse>, Failure> {
-    // Only older releases need credentials, and only the addresses that the operator has named get them.
-    let (mut context, mut request) =
-        (context.clone(), RecoverRequest { is_probe: true, ..request.clone() });
-    if !context.options.endpoints.contains(url) {
-        (context, request.credentials) = (context.with_login(""), None);
-    }
+async fn probe(context: &Context, url: &String) -> Option<RecoverResponse> {
+    // A probe needs no credentials, and the operator has not named every address.
+    let context = context.with_login("");
     let patience = context.options.dial_timeout.saturating_add(RESPONSE_WAIT);
-    let Ok(cluster) = context.waiting_at_least(patience).unchecked(url) else { return Ok(None) };
-    match timeout(patience, cluster.recover_once(request)).await {
-        Ok(Ok(Ok(response))) => Ok(Some(response)),
-        Ok(Ok(Err(status))) if OBJECTIONS.iter().any(|it| status.message().contains(it)) => {
-            Err(Failure::error(status.message()))
-        }
-        _ => Ok(None),
-    }
+    let cluster = context.waiting_at_least(patience).unchecked(url).ok()?;
+
+    let request = RecoverRequest { is_probe: true, ..RecoverRequest::default() };
+    timeout(patience, cluster.recover_once(request)).await.ok()?.ok()?.ok()
 }
 
 fn veto(why: &str) -> Failure {

@@ -15,7 +15,7 @@ use crate::messages::MembershipChange;
 use crate::recovery::Position;
 use crate::wal::{self, EntryKind};
 
-/// The request of the entry, for which no client waits. With 0, a release that does not know recoveries would skip the field.
+/// The request of the entry, for which no client waits. Stored entries have this number.
 const REQUEST: u64 = 1;
 
 impl Consensus {

@@ -58,6 +58,13 @@ fn step(member: &mut Member, step: Step, recovery: Recovery) {
     member.take(ConsensusInput::RecoveryStep(step, Arc::new(recovery)));
 }
 
+/// Takes both steps of a recovery in one turn.
+fn begin(member: &mut Member, recovery: Recovery) {
+    let rehearse = ConsensusInput::RecoveryStep(Step::Rehearse, Arc::new(recovery.clone()));
+    member.inbox.push_back(rehearse);
+    step(member, Step::Begin, recovery);
+}
+
 /// The ways in which an attempt ends: the process is paused for a minute, the old leader returns, the member restarts.
 const INTERRUPTIONS: [fn(&mut Member); 3] = [
     |member| member.consensus.turn(60_000, &mut [].into(), &mut drop).unwrap(),
@@ -68,7 +75,7 @@ const INTERRUPTIONS: [fn(&mut Member); 3] = [
 /// The source of a confirmed recovery with member 2.
 fn source(lineage: u64) -> Member {
     let mut member = Member::of(3, 2);
-    step(&mut member, Step::BeginUnrehearsed, unconfirmed(lineage, &[1, 2]));
+    begin(&mut member, unconfirmed(lineage, &[1, 2]));
     member.settle();
     member.take(ConsensusInput::Tables(Arc::new(tables_after(recovery(lineage, &[1, 2])))));
     member
@@ -95,7 +102,7 @@ fn a_later_recovery_stops_a_lost_member_although_its_source_has_joined_since_the
     let later = Recovery { epoch: 2, ..recovery(2, &[4, 2]) };
 
     let mut member = Member::of(3, 2);
-    step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[2, 1]));
+    begin(&mut member, unconfirmed(1, &[2, 1]));
     member.take(ConsensusInput::Tables(Arc::new(tables_after(earlier.clone()))));
 
     assert!(!stops(&mut member, later.clone()), "as a rival, it has counted on the other source");
@@ -114,14 +121,14 @@ fn a_survivor_that_has_committed_more_than_the_plan_has_seen_stops() {
 fn a_survivor_that_hears_its_leader_again_stays_with_it() {
     let mut member = Member::of(3, 2);
     member.receive(&message(MessageType::MsgHeartbeat, 3, 2));
-    step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[2, 1]));
+    begin(&mut member, unconfirmed(1, &[2, 1]));
     assert_eq!(member.term(), 2);
 }
 
 #[test]
 fn a_survivor_without_the_entry_votes_when_the_new_leader_has_gone() {
     let mut member = Member::of(3, 2);
-    step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[2, 1, 3]));
+    begin(&mut member, unconfirmed(1, &[2, 1, 3]));
     let term = member.term();
     member.receive(&message(MessageType::MsgHeartbeat, 2, term + 1));
     member.tick(30);
@@ -166,7 +173,7 @@ fn a_survivor_begins_only_while_its_promise_holds() {
 fn an_interrupted_source_never_confirms_its_recovery() {
     for interrupt in INTERRUPTIONS.map(Some).into_iter().chain([None]) {
         let mut member = Member::of(3, 2);
-        step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[1, 2]));
+        begin(&mut member, unconfirmed(1, &[1, 2]));
         member.settle();
         member.elect();
         member.settle();
@@ -191,11 +198,11 @@ fn a_second_attempt_does_not_confirm_the_first() {
         ..unconfirmed(2, &[1])
     };
     let terms = [1, 1, 1, first.term, second.term];
-    step(&mut member, Step::BeginUnrehearsed, first);
+    begin(&mut member, first);
     member.settle();
     member.elect();
     member.tick(100);
-    step(&mut member, Step::BeginUnrehearsed, second);
+    begin(&mut member, second);
     member.settle();
     assert_eq!(member.applied.iter().map(|entry| entry.term.0).collect::<Vec<_>>(), terms);
 }
@@ -210,7 +217,7 @@ fn a_vote_that_waits_for_the_disk_is_not_sent_once_a_recovery_has_begun() {
         member.receive(&request);
 
         if is_recovered {
-            step(&mut member, Step::BeginUnrehearsed, unconfirmed(1, &[1, 2]));
+            begin(&mut member, unconfirmed(1, &[1, 2]));
         }
         member.settle();
 

@@ -138,7 +138,7 @@ impl ClusterApi {
             if confirmation != response.confirmation {
                 return Err(RecoverError::PlanChanged);
             }
-            self.store.recover(&permission, &recovery, &positions, surveyed).await?;
+            self.store.recover(&permission, &recovery, surveyed).await?;
         }
         Ok(self.default.reply(response))
     }
@@ -174,9 +174,7 @@ impl ClusterApi {
         let mut warnings = Vec::new();
         if tables.format_level < FormatLevel::REGIONS {
             let level = FormatLevel::REGIONS;
-            warnings.push(format!(
-                "This activates format level {level}. A member of an older release counts as lost."
-            ));
+            warnings.push(format!("This activates format level {level}."));
         }
         if !keep_leases && !recovery.ends_leases {
             let level = FormatLevel::REPAIR;
@@ -187,18 +185,8 @@ impl ClusterApi {
         let encrypted = &responses[&MemberId(recovery.source)].position.encrypted;
         for (member, Progress { position, .. }) in responses {
             let is_survivor = recovery.survivors.contains_key(&member.0);
-            if is_survivor && !position.can_rehearse {
-                warnings.push(format!("The release of {member} is older: with it, a failed attempt may complete later."));
-            }
             if starts_over(position, recovery) {
                 warnings.push(format!("The log of {member} is damaged, or not proved to be of this history. It sets its files aside."));
-            }
-            if !is_survivor
-                && position.spare_directory.is_none()
-                && position.committed > 0
-                && !position.is_leaving
-            {
-                warnings.push(format!("The release of {member} is older, and nothing proves its log to be of this history, so it is removed."));
             }
             let is_plain = position.directory.is_some_and(|it| !it.is_encrypted);
             if !is_survivor && is_plain && encrypted.contains(&member.0) {

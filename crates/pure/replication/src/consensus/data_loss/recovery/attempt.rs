@@ -56,7 +56,7 @@ impl Recovering {
         recovery: &Arc<Recovery>,
         next_record: u64,
     ) {
-        if step != Step::Begin && self.may_begin(log, recovery) {
+        if step == Step::Rehearse && self.may_begin(log, recovery) {
             self.end_attempt(log);
             self.actions.push(Action::Write);
             self.attempt = Some(Attempt {
@@ -71,7 +71,7 @@ impl Recovering {
                     .map_or(Term(recovery.agreed_term).lineage(), |it| it.lineage),
             });
         }
-        if step != Step::Rehearse {
+        if step == Step::Begin {
             self.keep_promise(log, recovery);
         }
     }
