@@ -21,6 +21,9 @@ const PODS_MIN: usize = 3;
 const PODS_MAX: usize = 5;
 const STEPS: u64 = 2_000;
 
+/// The directory with which every pod applies.
+const DIRECTORY: DirectoryId = DirectoryId(1);
+
 /// A wrong response, which must break a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
@@ -192,18 +195,23 @@ impl Release {
             Some(disk) => disk,
         };
         let (members, format_level) = (disk.members.iter().cloned().collect(), FormatLevel::REPAIR);
-        let roster = Roster::new(ClusterId(disk.cluster), MemberId(disk.member), format_level);
+        let roster =
+            Roster::new(ClusterId(disk.cluster), MemberId(disk.member), FormatLevel::HIGHEST);
+        let mut report = roster.report(&Tables { members, format_level, ..Tables::default() });
+
+        let has_quorum = self.quorum_of(at).is_some() || is_planted(Planted::QuorumAssumed);
+        if has_quorum {
+            report.directories =
+                disk.members.iter().map(|it| (it.member_id(), DIRECTORY)).collect();
+        }
+
         let theirs = asking.disk.as_ref();
         Response::Member(Box::new(MemberResponse {
-            has_quorum: self.quorum_of(at).is_some() || is_planted(Planted::QuorumAssumed),
+            has_quorum,
             has_entry: theirs.is_some_and(|it| disk.log.starts_with(&it.log))
                 || is_planted(Planted::HistoryIgnored),
             has_removal: theirs.is_some_and(|it| disk.removed.contains(&it.member)),
-            ..MemberResponse::of(roster.report(&Tables {
-                members,
-                format_level,
-                ..Tables::default()
-            }))
+            ..MemberResponse::of(report)
         }))
     }
 
@@ -256,7 +264,7 @@ fn flags(at: usize, listed: usize) -> Flags {
         state: InitialState::Auto,
         peer_urls: vec![url(at)],
         others: (0..listed).filter(|other| *other != at).map(other).collect(),
-        ..Flags::new(founder, DirectoryId(1))
+        ..Flags::new(founder, DIRECTORY)
     }
 }
 

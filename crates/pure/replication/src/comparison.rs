@@ -14,7 +14,7 @@ use state::{FormatLevel, MemberId};
 pub use standing::{Findings, Standing};
 
 /// The members whose digests count: the voters. A learner compares itself with them, so it never causes an alarm. Below the format
-/// level for repairs it may run a release that does not, and counts as well.
+/// level for repairs, it counts as well.
 pub fn witnesses(tables: &Tables) -> Vec<MemberId> {
     let counts_learners = tables.format_level < FormatLevel::REPAIR;
     tables
@@ -39,8 +39,7 @@ pub struct HistoryHash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberDigest {
     pub history: HistoryHash,
-    /// Members of format level 1 do not send them.
-    pub parts: Option<Parts>,
+    pub parts: Parts,
     /// It is known to run the release of the member that asks.
     pub has_same_version: bool,
 }
@@ -49,7 +48,7 @@ impl From<Digest> for MemberDigest {
     fn from(Digest { history, parts, .. }: Digest) -> MemberDigest {
         let (hash, compact_revision) = (history.hash, history.compact_revision);
         let history = HistoryHash { hash, compact_revision, revision: history.hash_revision };
-        MemberDigest { history, parts: Some(parts), has_same_version: true }
+        MemberDigest { history, parts, has_same_version: true }
     }
 }
 
@@ -76,7 +75,7 @@ const PARTS: [fn(Parts) -> Part; 3] =
 pub fn judge(own: &Digest, responses: &Responses) -> Verdict {
     let of_history = judge_part(responses, |digest| history_at(own, digest));
     let of_parts =
-        PARTS.map(|part| judge_part(responses, |digest| part(digest.parts?).at(own.applied)));
+        PARTS.map(|part| judge_part(responses, |digest| part(digest.parts).at(own.applied)));
     let verdicts = || of_parts.iter().chain([&of_history]);
     let minority = verdicts().flat_map(|verdict| match verdict {
         Verdict::Minority(members) => &members[..],
@@ -95,7 +94,7 @@ pub fn judge(own: &Digest, responses: &Responses) -> Verdict {
 pub fn has_overtaken(own: &Digest, responses: &Responses) -> bool {
     responses.values().flatten().any(|digest| {
         let has_changed = |parts| PARTS.iter().any(|part| part(parts).at(own.applied).is_none());
-        history_at(own, digest).is_none() || digest.parts.is_some_and(has_changed)
+        history_at(own, digest).is_none() || has_changed(digest.parts)
     })
 }
 
@@ -203,16 +202,6 @@ mod tests {
                 assert_eq!(verdict(&digests), expected);
                 assert_eq!(has_overtaken(&digest(1), &responses(&digests)), since == 21);
             }
-        }
-    }
-
-    #[test]
-    fn a_member_of_level_1_is_judged_by_its_history() {
-        for (hash, expected) in [(1, Verdict::Incomplete), (2, minority(&[3]))] {
-            let mut responses = responses(&[Some(digest(1)), Some(digest(1))]);
-            let older = MemberDigest { parts: None, ..digest(hash).into() };
-            responses.insert(MemberId(3), Some(older));
-            assert_eq!(judge(&digest(1), &responses), expected);
         }
     }
 }

@@ -17,7 +17,6 @@ use super::{
     Ask, Decision, Entry, Files, Inputs, Log, Purpose, Reason, Round, Step, Waiting, loading,
 };
 use replication::identity::Place;
-use replication::places::MemberResponse;
 use replication::repair::{Application, Wait};
 
 /// For a process whose files say which member it is.
@@ -36,9 +35,7 @@ pub(super) fn decide(inputs: Inputs<'_>, files: &Files, cause: Cause) -> Decisio
     let place = inputs.round.and_then(|round| round.repairable_place(Some(cluster)));
     // A member that lags behind may know an earlier id at this URL.
     match place.filter(|it| it.member != own && (is_unlisted || files.emptied().is_some())) {
-        Some(place @ Place { has_run: false, .. }) => {
-            Ok(Step::Enter(Entry::new(place, place.report.active_level)))
-        }
+        Some(place @ Place { has_run: false, .. }) => Ok(Step::Enter(Entry::new(place))),
         Some(place) => apply(inputs, cluster, place.member, cause),
         None if is_removed && !inputs.flags.waits_for_place() => Err(Reason::Removed),
         None => match apply(inputs, cluster, own, cause)? {
@@ -69,27 +66,16 @@ pub(super) fn apply(
     let verdict = responses()
         .filter_map(|it| Wait::try_from(*it.position.as_ref()?.verdicts.get(&id.0)?).ok())
         .max();
-    // An older leader admits only members that run. Only a leader says who is alive.
-    let has_newer_leader =
-        responses().any(|it| it.position.as_ref().is_some_and(|it| !it.alive.is_empty()));
-    let leaves_it_to_consensus = |it: &&MemberResponse| {
-        it.has_quorum
-            && it.report.highest_level < FormatLevel::STARTUP
-            && it.report.member(member).is_some()
-            && verdict.is_none()
-            && !has_newer_leader
-    };
     let admitting = responses().find(|it| it.report.directories.get(&member) == Some(&id));
-    let members =
-        admitting.or_else(|| responses().find(leaves_it_to_consensus)).map(|it| &it.report.members);
+    let members = admitting.map(|it| &it.report.members);
     let members = members.or(files
         .map(|it| &it.peers.members)
         .filter(|_| mutants::is(Mutant::LostLogSetAsideAtOnce)));
     match (members, own.filter(|it| it.log == Log::Blank)) {
         (Some(_), Some(files)) => Ok(loading::load(flags, files)),
         (Some(members), None) => {
-            let (level, admission) = (FormatLevel::REPAIR, Some((cause, id)));
-            Ok(Step::Enter(Entry { cluster, member, level, admission, members: members.clone() }))
+            let admission = Some((cause, id));
+            Ok(Step::Enter(Entry { cluster, member, admission, members: members.clone() }))
         }
         (None, _) => {
             let directory = Registration { directory: id.0, index: 0, is_encrypted: flags.has_key };

@@ -73,7 +73,7 @@ fn first_startup(inputs: Inputs<'_>) -> Decision {
         }
         // Its member was replaced while it waited, so its flags are out of date.
         Some(place) if has_waited && !is_founder(place.member) => {
-            Ok(Step::Enter(Entry::new(place, place.report.active_level)))
+            Ok(Step::Enter(Entry::new(place)))
         }
         _ if purpose == Purpose::Epoch => rejoin(flags, round),
         _ if purpose == Purpose::Join => join(inputs, round),
@@ -89,10 +89,7 @@ fn bootstrap(inputs: Inputs<'_>, round: &Round, Founder { cluster, member }: Fou
         it.has_keys && it.report.cluster == cluster && it.report.member(member).is_some()
     }) {
         report.active_level.readable_by(inputs.flags.highest_level)?;
-        return Ok(Step::Enter(Entry::new(
-            Place { report, member, has_run: false },
-            report.highest_level,
-        )));
+        return Ok(Step::Enter(Entry::new(Place { report, member, has_run: false })));
     }
     let is_expected = |it: &MemberResponse| {
         it.has_quorum && it.report.cluster == cluster && it.report.member(member).is_some()
@@ -218,7 +215,7 @@ fn rejoin(flags: &Flags, round: &Round) -> Decision {
 
 fn enter(flags: &Flags, member: MemberId, learners_max: usize, report: &ClusterReport) -> Decision {
     check_join(member, flags.highest_level, learners_max, report)?;
-    Ok(Step::Enter(Entry::new(Place { report, member, has_run: false }, report.active_level)))
+    Ok(Step::Enter(Entry::new(Place { report, member, has_run: false })))
 }
 
 /// Checks the first startup of a member that was added, and that the report lists.

@@ -42,7 +42,7 @@ pub struct Round {
     pub purpose: Purpose,
     /// Of every URL that was asked.
     pub responses: Responses,
-    /// Who has responded at a URL. Older releases do not say that.
+    /// Who has responded at a URL. etcd does not say that.
     pub senders: BTreeMap<String, Sender>,
     /// The members in the reports that have a peer URL of this process.
     pub own_ids: Vec<MemberId>,

@@ -2,7 +2,7 @@
 
 use state::members::Member;
 use state::repair::{Cause, DirectoryId};
-use state::{ClusterId, FormatLevel, MemberId};
+use state::{ClusterId, MemberId};
 
 use super::{Ask, Reason, Round};
 use replication::identity::{Place, Superseded};
@@ -64,8 +64,6 @@ pub enum Replay {
 pub struct Entry {
     pub cluster: ClusterId,
     pub member: MemberId,
-    /// The level at which the directory begins.
-    pub level: FormatLevel,
     /// Set if the member has run before. It starts fenced, with the directory that was admitted.
     pub admission: Option<(Cause, DirectoryId)>,
     pub members: Vec<Member>,
@@ -98,7 +96,7 @@ pub enum Warning {
 impl Step {
     /// Whether the responses that are still on their way cannot change it.
     pub fn is_final(&self, round: &Round) -> bool {
-        // An older member cannot say whether a newer one leads.
+        // A response without a position does not say who leads.
         round.members().all(|it| it.position.is_some())
             && matches!(self, Step::Enter(Entry { admission: Some(_), .. }) | Step::Load { .. })
     }
@@ -106,15 +104,9 @@ impl Step {
 
 impl Entry {
     /// Of a member that has never run.
-    pub(super) fn new(place: Place<'_>, level: FormatLevel) -> Entry {
+    pub(super) fn new(place: Place<'_>) -> Entry {
         let Place { report, member, .. } = place;
-        Entry {
-            cluster: report.cluster,
-            member,
-            level,
-            admission: None,
-            members: report.members.clone(),
-        }
+        Entry { cluster: report.cluster, member, admission: None, members: report.members.clone() }
     }
 }
 

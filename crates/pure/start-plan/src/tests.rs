@@ -32,13 +32,12 @@ enum Other {
     Expects,
     WithoutQuorum,
     WithQuorum,
-    OlderWithQuorum,
     Admits,
     HasRemoved,
     HasLost,
 }
 
-const OTHERS: [Other; 12] = {
+const OTHERS: [Other; 11] = {
     use Other::*;
     [
         Silent,
@@ -49,7 +48,6 @@ const OTHERS: [Other; 12] = {
         Expects,
         WithoutQuorum,
         WithQuorum,
-        OlderWithQuorum,
         Admits,
         HasRemoved,
         HasLost,
@@ -90,7 +88,6 @@ fn response(other: Other) -> Response {
             (report.members[0].name, report.members[0].client_urls) = Default::default()
         }
         Other::WithoutQuorum | Other::WithQuorum => {}
-        Other::OlderWithQuorum => report.highest_level = FormatLevel::REPAIR,
         Other::Admits => report.directories = [(OWN, NEW_DIRECTORY)].into(),
         Other::HasRemoved => {
             report.members[0] = Member { id: 9, peer_urls: vec![url(1)], ..Member::default() }
@@ -272,9 +269,7 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
                 && (!is_objected || any(&[Other::Expects]))
         }
         Step::Enter(_) | Step::LeaveEpoch if has(|it| matches!(it.log, Log::Unmounted(_))) => false,
-        Step::Enter(Entry { admission: Some(_), .. }) => {
-            repairs && any(&[Other::Admits, Other::OlderWithQuorum])
-        }
+        Step::Enter(Entry { admission: Some(_), .. }) => repairs && any(&[Other::Admits]),
         // It votes at once.
         Step::Enter(Entry { member, .. }) if *member == OWN => any(&[Other::Expects]),
         Step::Enter(_) => any(&[Other::HasRemoved]),

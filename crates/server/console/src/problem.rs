@@ -94,10 +94,6 @@ impl Problem {
                 "Nothing was changed: a member is down, behind, or has only just connected. Try again in a few seconds.",
                 "未做任何更改：有成员已停止、落后或刚刚连接。请几秒后重试。",
             ),
-            EtcdError::NotLeader => (
-                "The leader runs an older release. Open its console, or run metastorectl move-leader.",
-                "领导者运行的是较旧的版本。请打开它的控制台，或运行 metastorectl move-leader。",
-            ),
             _ if error.row().0 == Code::Unavailable => (
                 "The cluster cannot serve this now. See the overview. If you have sent a change, check whether it was made.",
                 "集群目前无法处理此请求。请查看概览。如果您提交了更改，请确认它是否已生效。",

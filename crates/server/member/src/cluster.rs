@@ -14,7 +14,6 @@
 //! | [`reach`] | asks each member which of the others respond to it |
 //! | [`recovery`] | forms a new quorum of the members that respond |
 //! | [`clients_request`] | asks another member for its clients |
-//! | `history_request` | confirms that old files have nothing that the cluster lacks |
 //! | [`own_place`] | asks for the vote of a member that has filled a place, and finds out that one was removed |
 //! | `place_request` | tells a process that is no member who has data, and whether it has a place |
 //! | `rejoin_request` | adds a standby for a member that a recovery has lost |
@@ -24,7 +23,6 @@ pub mod ask;
 pub mod catch_up;
 pub mod clients_request;
 pub mod cluster_version;
-mod history_request;
 mod listing;
 mod names;
 pub mod own_place;

@@ -82,11 +82,12 @@ use crate::log_start::LogMarker;
 use crate::pinned::PinnedDir;
 use engine_folders::is_engine_folder;
 use keys::DirectoryKeys;
+use layout::Layout;
 use manifest::{LEVEL_FORMAT, Manifest};
 
 pub(crate) use creation::{Predecessor, reject_log};
 pub use fingerprint::Fingerprint;
-pub use layout::{Layout, Location};
+pub use layout::Location;
 pub(crate) use layout::{log_file_of_etcd, names_if_any};
 pub use log_copy::LogCopier;
 pub use manifest::ManifestError;
@@ -297,21 +298,20 @@ impl DataDir {
         stamp: &Stamp,
         master: Option<&MasterKeys>,
     ) -> Result<DataDir, DataDirError> {
-        DataDir::open_at(Location::new(path), Layout::Member, stamp, master)
+        DataDir::open_at(Location::new(path), stamp, master)
     }
 
-    /// The same with `--wal-dir`, and with the layout for a new member.
+    /// The same with `--wal-dir`.
     ///
     /// # Errors
     /// As for [`DataDir::open_with`], or the log is in another directory.
     pub fn open_at(
         location: Location<'_>,
-        new_layout: Layout,
         stamp: &Stamp,
         master: Option<&MasterKeys>,
     ) -> Result<DataDir, DataDirError> {
         let found = location.find()?;
-        let home = location.home(found.unwrap_or(new_layout));
+        let home = location.home(found.unwrap_or(Layout::Member));
         create_dir(&home)?;
         let lock = lock(location, &home)?;
         // Another process may have changed it before it was locked.

@@ -50,7 +50,7 @@ impl Findings {
         self.has_unconfirmed_history |=
             !self.add_part(member, &history, voters, |digest| history_at(own, digest));
         for part in PARTS {
-            let value = |digest: &MemberDigest| part(digest.parts?).at(own.applied);
+            let value = |digest: &MemberDigest| part(digest.parts).at(own.applied);
             self.has_unconfirmed_part |=
                 !self.add_part(member, &part(own.parts).value, voters, value);
         }

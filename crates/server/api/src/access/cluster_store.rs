@@ -115,8 +115,7 @@ impl ClusterStore {
         request: &Authorized<Maintenance>,
         target: MemberId,
     ) -> Result<()> {
-        let is_known = transfer_request::send(self.member_for(request), target).await?;
-        is_known.then_some(()).ok_or(EtcdError::NotLeader)
+        Ok(transfer_request::send(self.member_for(request), target).await?)
     }
 
     /// Whether the member may hand its leadership to `target`.

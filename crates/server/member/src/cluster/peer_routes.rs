@@ -3,7 +3,7 @@
 use axum::Router;
 
 use super::clients_request::{self, OwnClients};
-use super::{history_request, place_request, progress, reach, rejoin_request, transfer_request};
+use super::{place_request, progress, reach, rejoin_request, transfer_request};
 use crate::handle::MemberHandle;
 use crate::peer;
 
@@ -14,7 +14,6 @@ pub fn router(handle: MemberHandle, clients: OwnClients) -> Router {
     let of_members = peer::incoming::router(handle.peers.clone(), requests);
     of_members
         .merge(peer::remaining_etcd::router(handle.peers.clone()))
-        .merge(history_request::router(handle.clone()))
         .merge(place_request::router(handle.clone()))
         .merge(rejoin_request::router(handle))
 }

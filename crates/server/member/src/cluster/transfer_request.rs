@@ -21,22 +21,21 @@ use crate::peer::{PATH, Peers};
 use crate::requests::messages::CoreInput;
 use crate::requests::replies::RequestError;
 
-/// The request may be lost, so the caller repeats it until the leader changes. Returns `false` if the leader is an older release,
-/// which does not know it.
+/// The request may be lost, so the caller repeats it until the leader changes.
 ///
 /// # Errors
 /// This member has stopped.
-pub fn send(handle: &MemberHandle, target: MemberId) -> BoxFuture<'_, Result<bool, RequestError>> {
+pub fn send(handle: &MemberHandle, target: MemberId) -> BoxFuture<'_, Result<(), RequestError>> {
     Box::pin(async move {
         let leader = MemberId(handle.status().leader);
         if leader == handle.member_id() {
-            return transfer(handle, target).map(|()| true);
+            return transfer(handle, target);
         }
         let (path, body) =
             (format!("{PATH}/transfer"), Bytes::from(target.0.to_be_bytes().to_vec()));
         let read = async |response: Response<Incoming>| Ok(response.status());
-        let status = handle.peers.exchange(leader, &path, Some(body), patience(handle), read).await;
-        Ok(!status.is_ok_and(|status| status == StatusCode::NOT_FOUND))
+        let _ = handle.peers.exchange(leader, &path, Some(body), patience(handle), read).await;
+        Ok(())
     })
 }
 

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The response covers the history up to a revision of the member that asks. That member has applied the log up to an entry, and
-//! the other one responds when it has done so as well: if it lacks the revision then, its data differs. Members of format level 1
-//! send no `parts`. From level 4 on, a response also has the `version` of the member, and the `term_id` of that entry: a member with
+//! the other one responds when it has done so as well: if it lacks the revision then, its data differs.
+//! From level 4 on, a response also has the `version` of the member, and the `term_id` of that entry: a member with
 //! another history is no witness.
 //!
 //! No value is read for a digest, and one thread at a time computes it.
@@ -49,7 +49,7 @@ struct DigestJson {
     hash: u32,
     compact_revision: i64,
     revision: i64,
-    parts: Option<PartsJson>,
+    parts: PartsJson,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,11 +118,11 @@ pub(super) async fn answer(
     let MemberDigest { history, parts, .. } = digest_up_to(&reader, revision).await?.into();
     let HistoryHash { hash, compact_revision, revision } = history;
     let json = |part: Part| PartJson { value: part.value, since: part.since.0 };
-    let parts = parts.map(|parts| PartsJson {
+    let parts = PartsJson {
         compaction: json(parts.compaction),
         users_and_roles: json(parts.users_and_roles),
         leases: json(parts.leases),
-    });
+    };
     let digest = DigestJson { hash, compact_revision, revision, parts, version, term_id };
     Ok(serde_json::to_string(&digest).expect("numbers"))
 }
@@ -166,11 +166,11 @@ async fn read_digest(
     ensure!(term_id == own_term_id, "the other member has another history");
     let has_same_version = version == Some(own_version());
     let part = |json: PartJson| Part { value: json.value, since: LogIndex(json.since) };
-    let parts = parts.map(|json| Parts {
-        compaction: part(json.compaction),
-        users_and_roles: part(json.users_and_roles),
-        leases: part(json.leases),
-    });
+    let parts = Parts {
+        compaction: part(parts.compaction),
+        users_and_roles: part(parts.users_and_roles),
+        leases: part(parts.leases),
+    };
     Ok(MemberDigest {
         history: HistoryHash { hash, compact_revision, revision },
         parts,

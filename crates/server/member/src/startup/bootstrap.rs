@@ -6,7 +6,6 @@ use prost::Message as _;
 use replication::places::Response;
 use start_plan::{Log, Round};
 use state::members::Member;
-use storage::data_dir::Layout;
 
 use super::steps::Startup;
 
@@ -22,7 +21,7 @@ impl Startup {
         self.flags.force_new_cluster = false;
 
         let founder = self.listed.bootstrap()?;
-        self.claim(founder.cluster_id, founder.member_id, Layout::Member)?;
+        self.claim(founder.cluster_id, founder.member_id)?;
         self.lift_fence()?;
         let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
         self.create_log(&founder.members.iter().map(row).collect::<Vec<_>>(), Log::Sound)

@@ -12,7 +12,7 @@ use replication::wal::LogEnd;
 use start_plan::{Entry, Files, Log};
 use state::repair::{Cause, DirectoryId};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
-use storage::data_dir::{DataDir, Layout, Stamp};
+use storage::data_dir::{DataDir, Stamp};
 
 use super::load::consensus_config;
 use super::log::{self, with_log};
@@ -25,7 +25,7 @@ use crate::applier::engines;
 impl Startup {
     /// Carries out [`Step::Enter`](start_plan::Step::Enter). After a crash at any point the directory is fenced or unused, and asks again.
     pub(super) async fn enter(&mut self, entry: Entry) -> Result<()> {
-        let Entry { cluster, member, level, admission, members } = entry;
+        let Entry { cluster, member, admission, members } = entry;
         match self.found.files.clone() {
             Some(files) if files.is_superseded => self.leave_epoch()?,
             Some(files) if !files.is_unused() => {
@@ -40,12 +40,7 @@ impl Startup {
         if self.flags.waits_for_place() {
             tracing::info!(%member, "the cluster has a place for this process");
         }
-        // Until its cluster is finalized, it can be rolled back to a release that knows only the flat layout.
-        self.claim(
-            cluster,
-            member,
-            if level == FormatLevel::FIRST { Layout::Flat } else { Layout::Member },
-        )?;
+        self.claim(cluster, member)?;
         let Some((cause, id)) = admission else {
             self.lift_fence()?;
             return self.create_log(&[], Log::Sound);
@@ -53,7 +48,7 @@ impl Startup {
         self.report_repair();
         // Before the log exists: with one, the next startup would not ask who it is.
         self.locked().save_peers(&KnownPeers::new(&members))?;
-        self.locked().raise_level(level)?;
+        self.locked().raise_level(FormatLevel::REPAIR)?;
         self.locked().save_directory(Directory { id, ..Directory::fenced(cause) })?;
         self.create_log(&[], Log::Blank)
     }
@@ -80,19 +75,14 @@ impl Startup {
     }
 
     /// Creates the directory for this member, or gives it one without data.
-    pub(super) fn claim(
-        &mut self,
-        cluster: ClusterId,
-        member: MemberId,
-        layout: Layout,
-    ) -> Result<()> {
+    pub(super) fn claim(&mut self, cluster: ClusterId, member: MemberId) -> Result<()> {
         let master = self.master.as_ref();
         let Some(data_dir) = self.data_dir.as_mut().map(exclusive) else {
             let engine =
                 engine_choice::for_new_member(&self.config, self.former_engine, self.cluster_data)?;
             let stamp = Stamp::new(engine.name(), cluster, member);
             self.data_dir =
-                Some(Arc::new(DataDir::open_at(location(&self.config), layout, &stamp, master)?));
+                Some(Arc::new(DataDir::open_at(location(&self.config), &stamp, master)?));
             return Ok(());
         };
         let stamp = Stamp { cluster, member, ..data_dir.stamp().clone() };

@@ -15,7 +15,7 @@ use start_plan::{Fault, Files, Flags, Founder, InitialState, Listed, Log};
 use state::engine::EngineError;
 use state::repair::DirectoryId;
 use state::{FormatLevel, LogIndex};
-use storage::data_dir::{DataDir, DataDirError, Layout};
+use storage::data_dir::{DataDir, DataDirError};
 use storage::encryption::MasterKeys;
 use storage::files::is_unreadable;
 use storage::log_start::{LogMarker as _, LogStartError, Segments};
@@ -96,8 +96,7 @@ pub(super) fn lock(config: &Config, master: Option<&MasterKeys>) -> Result<Optio
     };
     engine_choice::recorded(config, &stamp)?;
     DataDir::reject_shared_log(location(config))?;
-    let open =
-        |master| DataDir::open_at(location(config), Layout::Member, &stamp, master).map(Arc::new);
+    let open = |master| DataDir::open_at(location(config), &stamp, master).map(Arc::new);
     let error = match open(master) {
         Err(error @ DataDirError::NotEncrypted { .. }) => error,
         opened => return Ok(Some(opened?)),

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use config::Config;
 use config::Url;
 use start_plan::{Entry, Step};
-use state::{ClusterId, FormatLevel, MemberId};
+use state::{ClusterId, MemberId};
 
 use super::Startup;
 
@@ -66,7 +66,6 @@ fn a_member_joins_with_the_ids_that_the_others_know() {
     let expected = Step::Enter(Entry {
         cluster: ClusterId(0xc1),
         member: MemberId(162),
-        level: FormatLevel::FIRST,
         admission: None,
         members: Vec::new(),
     });

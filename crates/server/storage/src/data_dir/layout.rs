@@ -43,7 +43,7 @@ pub struct Location<'a> {
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
+pub(super) enum Layout {
     Member,
     Flat,
 }

@@ -299,8 +299,7 @@ fn a_move_that_is_interrupted_after_any_step_is_finished_by_the_next_startup() {
         let folder = tempfile::tempdir().expect("a folder");
         let (path, wal) = (folder.path().join("data"), folder.path().join("wal"));
         let location = Location { path: &path, log_folder: Some(&wal) };
-        let open =
-            || DataDir::open_at(location, super::Layout::Member, &stamp, None).expect("open");
+        let open = || DataDir::open_at(location, &stamp, None).expect("open");
         let (old, place) = (open(), path.join("set-aside-log-damaged-1"));
         let files = |of: &DataDir| [of.log().join(SEGMENT), of.snapshots().join("state")];
         files(&old).iter().for_each(|file| fs::write(file, "data").expect("write"));

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
-use storage::data_dir::{DataDir, DataDirError, Layout, Location, Stamp};
+use storage::data_dir::{DataDir, DataDirError, Location, Stamp};
 use storage::encryption::MasterKeys;
 use storage::etcd::EtcdDir;
 use storage::files::FileError;
@@ -133,7 +133,11 @@ fn data_that_a_new_member_would_hide_is_refused_and_not_changed() {
 fn a_flat_directory_moves_into_member_only_after_its_level_has_risen() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let path = folder.path();
-    let flat = DataDir::open_at(Location::new(path), Layout::Flat, &stamp(), None).expect("create");
+    drop(open(path).expect("create"));
+    fs::rename(path.join(MANIFEST), path.join("MANIFEST")).expect("move the manifest");
+    fs::remove_dir_all(path.join("member")).expect("remove the rest");
+
+    let flat = open(path).expect("open");
     assert_eq!((flat.log(), flat.flight()), (path.join("log"), path.join("flight")));
     touch(path, &["log/0000000000000001.wal", "flight/a", "FORCED", "rocksdb-notes"]);
     drop(flat);
@@ -283,7 +287,7 @@ fn the_log_can_be_in_a_folder_outside() {
         ["data", "disk2/log", "disk3"].map(|name| folder.path().join(name));
     const SEGMENT: &str = "0000000000000001.wal";
     let open_with = |path: &Path, log: &Path| {
-        DataDir::open_at(Location { path, log_folder: Some(log) }, Layout::Member, &stamp(), None)
+        DataDir::open_at(Location { path, log_folder: Some(log) }, &stamp(), None)
     };
     for _ in 0..2 {
         let data_dir = open_with(&path, &outside).expect("the same folder each time");

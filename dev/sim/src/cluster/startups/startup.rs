@@ -14,7 +14,7 @@ use start_plan::{
 };
 use state::members::Member as MemberRow;
 use state::repair::{Cause, DirectoryId};
-use state::{ClusterId, MemberId};
+use state::{ClusterId, FormatLevel, MemberId};
 
 use super::ledger::Accepted;
 use super::machine::{Process, READ_ONLY, Room, Startup, Volume, founder_id, name, url};
@@ -159,7 +159,7 @@ impl Site {
         Ok(())
     }
 
-    fn enter(&mut self, at: usize, Entry { cluster, member, level, admission, members }: Entry) {
+    fn enter(&mut self, at: usize, Entry { cluster, member, admission, members }: Entry) {
         if let Some(volume) = self.machines[at].volume.as_mut().filter(|it| !it.files.is_superseded)
         {
             volume.moving = Some((
@@ -176,7 +176,8 @@ impl Site {
         }
         let mut volume = self.empty_volume(at, cluster, member, Log::Sound);
         if let Some((cause, id)) = admission {
-            (volume.files.peers, volume.files.level) = (KnownPeers::new(&members), level);
+            volume.files.peers = KnownPeers::new(&members);
+            volume.files.level = FormatLevel::REPAIR;
             volume.member.directory = Directory { id, ..Directory::fenced(cause) };
         }
         self.machines[at].volume = Some(volume);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use state::repair::{Cause, Registration};
-use state::{FormatLevel, MemberId, Term};
+use state::{MemberId, Term};
 
 use super::Repair;
 use super::evidence::Evidence;
@@ -129,10 +129,7 @@ impl Repair {
 
     /// The conditions that are due, with their receivers.
     pub(crate) fn take_conditions(&mut self, log: LogView<'_>) -> Vec<(MemberId, Condition)> {
-        let due = self
-            .peers
-            .iter()
-            .filter(|(to, peer)| peer.is_due && !log.reads_less_than(**to, FormatLevel::REPAIR));
+        let due = self.peers.iter().filter(|(_, peer)| peer.is_due);
         let conditions = due.map(|(&to, peer)| {
             let echo = peer.received.get().map_or(0, |verdict| verdict.challenge);
             let verdict = peer.to_send.get().copied();

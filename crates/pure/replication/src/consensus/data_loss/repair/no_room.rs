@@ -16,15 +16,14 @@
 //! - That quorum has all that the member deletes, so every later majority includes a member that can replace it.
 //! - A voter whose repair is logged counts for no such quorum, so two members never rely on each other.
 
+use state::MemberId;
 use state::mutants::{self, Mutant};
 use state::repair::Cause;
 use state::view::Tables;
-use state::{FormatLevel, MemberId};
 
 use super::Repair;
 use crate::consensus::data_loss::log_view::{Action, LogView};
 use crate::disk_space::RECLAIM_MS_MAX;
-use crate::repair::Wait;
 
 /// Election timeouts without progress before a member asks. A short lack of room is not worth a snapshot.
 const STUCK_ELECTIONS: usize = 10;
@@ -118,9 +117,7 @@ impl Repair {
     fn has_source(&self, log: LogView<'_>) -> bool {
         let Some(leader) = log.leader() else { return false };
         let verdict = self.peers.get(&leader).and_then(|it| it.received.get());
-        // An older leader says only that it has logged the repair.
-        let is_older = log.reads_less_than(leader, FormatLevel::STARTUP);
-        verdict.is_some_and(|it| it.has_source || is_older && it.wait() == Wait::CatchUp)
+        verdict.is_some_and(|it| it.has_source)
             || self.repair_cause(log).is_some() && mutants::is(Mutant::AnyLeaderIsSource)
     }
 
