@@ -48,8 +48,6 @@ pub struct Cluster {
     pub client: Client,
     request_bytes_max: usize,
     answer_bytes_max: usize,
-    /// For requests that contain their credentials.
-    fallback_password: Option<String>,
     /// See [`Cluster::with_progress`].
     progress: Option<Arc<Progress>>,
 }
@@ -141,7 +139,6 @@ impl Context {
             client,
             request_bytes_max: limit(self.options.max_request_bytes, REQUEST_BYTES_MAX),
             answer_bytes_max: limit(self.options.max_recv_bytes, usize::MAX),
-            fallback_password: self.options.fallback_password.clone(),
             progress: None,
         }
     }
@@ -202,7 +199,6 @@ impl Context {
         let mut context = self.clone();
         user.clone_into(&mut context.options.user);
         context.options.password.clear();
-        context.options.fallback_password = None;
         context.options.auth_jwt_token.clear();
         context
     }
@@ -253,8 +249,7 @@ impl Context {
         if !options.auth_jwt_token.is_empty() {
             return Ok(config.token(&options.auth_jwt_token));
         }
-        let config = with_user(config, &options.user, &options.password, "Password: ")?;
-        Ok(config.fallback_password(options.fallback_password.clone()))
+        with_user(config, &options.user, &options.password, "Password: ")
     }
 }
 

@@ -105,33 +105,17 @@ fn read_secret() -> Result<String, Failure> {
     }
 }
 
-/// The password in a file.
-pub struct FilePassword {
-    /// What a person sees in the file, or the verbatim password if the file has a defect.
-    pub password: String,
-    /// All of the file but its last line break, if that differs. Earlier releases have set such passwords.
-    pub verbatim: Option<String>,
-    /// The file is blank or is not text. Its password still logs in, but no user may get it.
-    pub defect: Option<Failure>,
-}
-
-pub fn password_file(path: &str) -> Result<FilePassword, Failure> {
+/// The password that a person sees in a file.
+pub fn password_file(path: &str) -> Result<String, Failure> {
     let failed = |error: std::io::Error| Failure::io(&format!("read {path}"), &error);
     let file = std::fs::read(path).map_err(failed)?;
-    let line = file.strip_suffix(b"\r\n").or_else(|| file.strip_suffix(b"\n")).unwrap_or(&file);
-    let verbatim = String::from_utf8(line.to_vec()).ok();
-    let defect = match text_file::secret(file) {
-        Ok(password) if !password.is_empty() => {
-            let verbatim = verbatim.filter(|verbatim| *verbatim != password);
-            return Ok(FilePassword { password, verbatim, defect: None });
-        }
-        Ok(_) => Failure::arguments(format!("the password in {path} is empty")),
-        Err(error) => failed(std::io::Error::other(error)),
-    };
-    match verbatim.filter(|verbatim| !verbatim.is_empty()) {
-        Some(password) => Ok(FilePassword { password, verbatim: None, defect: Some(defect) }),
-        None => Err(defect),
+
+    let password = text_file::secret(file).map_err(std::io::Error::other).map_err(failed)?;
+    if password.is_empty() {
+        return Err(Failure::arguments(format!("the password in {path} is empty")));
     }
+
+    Ok(password)
 }
 
 /// Asks twice for a new password.

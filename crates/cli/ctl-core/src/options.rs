@@ -35,9 +35,6 @@ pub struct Options {
     /// The file with the password of the user, unless another option contains it.
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<String>,
-    /// The password to try if that of the file is rejected: see [`input::FilePassword`].
-    #[arg(skip)]
-    pub fallback_password: Option<String>,
     /// A JSON web token, instead of a user.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub auth_jwt_token: String,
@@ -109,8 +106,7 @@ impl Options {
         let is_needed =
             !self.user.is_empty() && !self.user.contains(':') && self.password.is_empty();
         if is_needed && let Some(path) = &self.password_file {
-            let file = input::password_file(path)?;
-            (self.password, self.fallback_password) = (file.password, file.verbatim);
+            self.password = input::password_file(path)?;
         }
         Ok(self)
     }

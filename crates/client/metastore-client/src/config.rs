@@ -94,21 +94,7 @@ impl Config {
     /// ```
     #[must_use]
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Config {
-        self.credentials = Some(Credentials {
-            name: name.into(),
-            password: password.into(),
-            fallback_password: None,
-        });
-        self
-    }
-
-    /// A second password of the user, for a login whose first one is rejected. It is for tools that can read a file in two ways.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn fallback_password(mut self, password: Option<String>) -> Config {
-        if let Some(credentials) = &mut self.credentials {
-            credentials.fallback_password = password;
-        }
+        self.credentials = Some(Credentials { name: name.into(), password: password.into() });
         self
     }
 
@@ -241,7 +227,6 @@ impl fmt::Debug for Token {
 pub(crate) struct Credentials {
     pub(crate) name: String,
     pub(crate) password: String,
-    pub(crate) fallback_password: Option<String>,
 }
 
 impl fmt::Debug for Credentials {

@@ -189,18 +189,10 @@ impl Connection {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<(), Error>> {
         let authenticate = move |credentials: Credentials| async move {
-            let Credentials { name, password, mut fallback_password } = credentials;
-            let mut message = pb::AuthenticateRequest { name, password };
+            let Credentials { name, password } = credentials;
+            let message = pb::AuthenticateRequest { name, password };
             let (rpc, send) = (Rpc::of(Method::Authenticate), send!(AuthClient.authenticate));
-            loop {
-                let answer = self.attempts(rpc, &message, &Token::none(), deadline, &send).await;
-                let is_wrong =
-                    matches!(answer, Err(Error::Refused { reason: Reason::AuthFailed, .. }));
-                match fallback_password.take() {
-                    Some(password) if is_wrong => message.password = password,
-                    _ => return answer,
-                }
-            }
+            self.attempts(rpc, &message, &Token::none(), deadline, &send).await
         };
         Box::pin(login.renew(outdated, authenticate))
     }

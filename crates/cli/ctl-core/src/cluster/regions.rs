@@ -16,19 +16,14 @@ impl Cluster {
         &self,
         credentials: Option<own_pb::Credentials>,
     ) -> Result<own_pb::RegionStatusResponse, Failure> {
-        let call = |credentials| {
-            let request = own_pb::RegionStatusRequest { credentials };
-            self.call(request)
-        };
-        self.with_either_password(credentials, call).await.map_err(explain)
+        self.call(own_pb::RegionStatusRequest { credentials }).await.map_err(explain)
     }
 
     pub async fn member_setups(
         &self,
         credentials: Option<own_pb::Credentials>,
     ) -> Result<Vec<own_pb::MemberSetup>, Failure> {
-        let call = |credentials| self.call(own_pb::MemberSetupsRequest { credentials });
-        Ok(self.with_either_password(credentials, call).await?.members)
+        Ok(self.call(own_pb::MemberSetupsRequest { credentials }).await?.members)
     }
 
     pub async fn prefer_region(
@@ -67,11 +62,7 @@ impl Cluster {
         &self,
         request: own_pb::RecoverRequest,
     ) -> Result<own_pb::RecoverResponse, Failure> {
-        let call = |credentials| {
-            let request = own_pb::RecoverRequest { credentials, ..request.clone() };
-            self.call(request)
-        };
-        self.with_either_password(request.credentials.clone(), call).await.map_err(explain)
+        self.call(request).await.map_err(explain)
     }
 
     /// Sends the request once, and returns its own status. A confirmation that is sent again would be rejected with "no recovery",
@@ -84,35 +75,7 @@ impl Cluster {
             let response = RegionsClient::new(channel).recover(request).await;
             Ok(Response::new(response.map(Response::into_inner)))
         };
-        let first = self.open(Rpc::of(Method::Recover), request.clone(), send).await?;
-        let error = first.as_ref().err().map(Status::message);
-        let credentials = self.fallback(request.credentials.clone(), error);
-        if credentials.is_none() {
-            return Ok(first);
-        }
-        self.open(Rpc::of(Method::Recover), own_pb::RecoverRequest { credentials, ..request }, send)
-            .await
-    }
-
-    async fn with_either_password<T, A: Future<Output = Result<T, Failure>>>(
-        &self,
-        credentials: Option<own_pb::Credentials>,
-        call: impl Fn(Option<own_pb::Credentials>) -> A,
-    ) -> Result<T, Failure> {
-        let first = call(credentials.clone()).await;
-        let fallback = self.fallback(credentials, first.as_ref().err().map(Failure::message));
-        if fallback.is_some() { call(fallback).await } else { first }
-    }
-
-    /// The credentials for a second attempt, if the member has rejected the password and has therefore done nothing.
-    fn fallback(
-        &self,
-        sent: Option<own_pb::Credentials>,
-        error: Option<&str>,
-    ) -> Option<own_pb::Credentials> {
-        let credentials =
-            own_pb::Credentials { user: sent?.user, password: self.fallback_password.clone()? };
-        error?.contains("authentication failed").then_some(credentials)
+        self.open(Rpc::of(Method::Recover), request, send).await
     }
 }
 

@@ -94,9 +94,8 @@ async fn enable(cluster: &Cluster) -> Result<(), Failure> {
 
 /// Continues wherever an earlier run has ended. Once authentication is on, it only checks the password.
 async fn enable_with_password(context: &Context, path: &str) -> Result<(), Failure> {
-    let input::FilePassword { password, verbatim, defect } = input::password_file(path)?;
-    let mut context = context.with_login(&format!("root:{password}"));
-    context.options.fallback_password = verbatim;
+    let password = input::password_file(path)?;
+    let context = context.with_login(&format!("root:{password}"));
     let login = context.connect().await;
     let cluster = login.map_err(|failure| match failure.is(Reason::AuthFailed) {
         true => failure.advise(
@@ -106,9 +105,6 @@ async fn enable_with_password(context: &Context, path: &str) -> Result<(), Failu
     })?;
     if cluster.call(pb::AuthStatusRequest {}).await?.enabled {
         return Ok(());
-    }
-    if let Some(defect) = defect {
-        return Err(defect);
     }
     let root = || "root".to_owned();
     let user = pb::AuthUserAddRequest { name: root(), password, ..Default::default() };

@@ -96,19 +96,6 @@ fn only_etcdctl_sets_an_empty_password() {
 }
 
 #[test]
-fn a_password_that_an_earlier_release_has_read_from_a_file_still_works() {
-    let member = Member::start(&["--bcrypt-cost=4"]);
-    std::fs::write(member.folder().join("password"), "\u{feff}secret\n\n").expect("write a file");
-    ctl(&member, "user add root:\u{feff}secret\n", b"");
-    ctl(&member, "auth enable", b"");
-    ctl(&member, ENABLE, b"");
-    // The second command sends the password with its request, instead of logging in.
-    for line in ["put key value", "region status"] {
-        ctl(&member, &format!("{line} --user=root --password-file=password"), b"");
-    }
-}
-
-#[test]
 fn an_encryption_key_is_the_same_in_each_encoding() {
     let folder = tempfile::tempdir().expect("a folder");
     let (path, key) = (folder.path().join("key"), "5a".repeat(32));
@@ -120,14 +107,16 @@ fn an_encryption_key_is_the_same_in_each_encoding() {
 }
 
 #[test]
-fn a_file_that_is_not_text_is_tried_for_a_login_but_sets_no_password() {
+fn a_file_that_is_not_text_has_no_password() {
     let member = Member::start(&[]);
     std::fs::write(member.folder().join("password"), b"a\0b\0\n").expect("write a file");
-    ctl(&member, "put key value --user=root --password-file=password", b"");
-    let mut command = bare(metastorectl(), member.folder());
-    command.env("ETCDCTL_ENDPOINTS", member.client_url()).args(ENABLE.split(' '));
-    let finished = run(&mut command, b"").expect("it starts");
-    assert!(String::from_utf8_lossy(&finished.stderr).contains("not valid UTF-16"));
+
+    for line in ["put key value --user=root --password-file=password", ENABLE] {
+        let mut command = bare(metastorectl(), member.folder());
+        command.env("ETCDCTL_ENDPOINTS", member.client_url()).args(line.split(' '));
+        let finished = run(&mut command, b"").expect("it starts");
+        assert!(String::from_utf8_lossy(&finished.stderr).contains("not valid UTF-16"), "{line}");
+    }
 }
 
 #[test]

@@ -38,7 +38,6 @@ pub(super) struct Relay {
     /// The headers for the keyspace and the token.
     headers: Vec<(&'static str, String)>,
     credentials: Option<Credentials>,
-    fallback_password: Option<String>,
     /// The `NAME=VALUE` of the cookie that the login has got.
     session: Mutex<Option<String>>,
     /// For the requests of this program itself. The browser limits the others.
@@ -74,7 +73,6 @@ impl Relay {
             current: AtomicUsize::new(0),
             headers: headers.collect(),
             credentials,
-            fallback_password: context.options.fallback_password.clone(),
             session: Mutex::default(),
             timeout: context.options.command_timeout.saturating_add(QUORUM_WAIT),
         };
@@ -114,13 +112,6 @@ impl Relay {
 
     async fn log_in(&self) -> Result<(), Failure> {
         let Some(Credentials { user, password }) = &self.credentials else { return Ok(()) };
-        match (self.log_in_as(user, password).await, &self.fallback_password) {
-            (Err(_), Some(fallback)) => self.log_in_as(user, fallback).await,
-            (result, _) => result,
-        }
-    }
-
-    async fn log_in_as(&self, user: &str, password: &str) -> Result<(), Failure> {
         let fields = [("user", user), ("password", password)];
         let form =
             url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
