@@ -191,12 +191,10 @@ groups:
           runbook_url: docs/operations/backup.md#the-store
 
       - alert: MetaStoreBackupsStopped
-        # A writer with release 0.3.0 or an earlier one reports only the age of the backups, and one with 0.4.0 no id of its store.
+        # A writer with release 0.4.0 reports no id of its store.
         # The second part finds members that have the same address, but not the same store.
         expr: >
-          (max by (job, store) (metastore_backup_writer{job="metastore"}) == 0
-            unless on (job) (metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"}
-              unless on (job, instance) metastore_backup_writer{job="metastore"}))
+          max by (job, store) (metastore_backup_writer{job="metastore"}) == 0
           or min by (job, store) (
             max by (job, store, store_id) (metastore_backup_writer{job="metastore", store_id!=""}) == 0
             unless on (job, store) metastore_backup_writer{job="metastore", store_id=""} == 1)

@@ -311,13 +311,11 @@ tests:
               summary: "the backups of the keyspace wiki are 1d 1h 1m 0s behind"
               runbook_url: docs/operations/backup.md#the-age-of-backups
 
-  - name: a member without a store leads, then one with another store, and then one of 0.3.0
+  - name: a member without a store leads, then one with another store, and then the first
     interval: 1m
     input_series:
-      - { series: 'metastore_backup_writer{job="metastore", instance="m1", store="a"}', values: "1 0x60" }
+      - { series: 'metastore_backup_writer{job="metastore", instance="m1", store="a"}', values: "1 0x29 1x30" }
       - { series: 'metastore_backup_writer{job="metastore", instance="m2", store="b"}', values: "_x15 1x15 stale" }
-      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m2", keyspace="default"}', values: "_x15 900+60x15 stale" }
-      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m3", keyspace="default"}', values: "_x31 1860+60x29" }
     alert_rule_test:
       - { alertname: MetaStoreBackupsStopped, eval_time: 10m, exp_alerts: [] }
       - alertname: MetaStoreBackupsStopped

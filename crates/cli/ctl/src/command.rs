@@ -106,7 +106,7 @@ pub(crate) enum Command {
     Migrate(migrate::Migrate),
     Shadow(shadow::Shadow),
     /// Measures whether a cluster is fast enough, and how much memory it needs.
-    // Releases have accepted this abbreviation.
+    // etcdctl accepts this abbreviation.
     #[command(subcommand, infer_subcommands = true, alias = "ch")]
     Check(check::Check),
     Bench(bench::Bench),
@@ -114,8 +114,6 @@ pub(crate) enum Command {
     Du(prefixes::Du),
     History(history::History),
     Changes(history::Changes),
-    // Releases have accepted this abbreviation.
-    #[command(alias = "re")]
     Restore(restore::Restore),
     Undo(restore::Undo),
     Diff(diff::Diff),

@@ -78,7 +78,7 @@ test("a Secret is masked on every page until the visitor asks for it", async ({ 
   const from = cluster.revision() + 1;
   cluster.put([["secret/json", '{"kind":"Secret","data":{"mode":"hunter0"}}']]);
   for (const mode of ["hunter1", "hunter2"]) cluster.put([["secret/a", kubernetes("Secret", mode)]]);
-  const pages = ["keys?prefix=secret/", "keys?value=unte", "key?key=secret/json", "edit?key=secret/a", `edit?key=secret/a&restore=${from + 1}`];
+  const pages = ["keys?prefix=secret/", "keys?value=unte", "key?key=secret/json", "edit?key=secret/a"];
   pages.push("history?key=secret/a", `restore?key=secret/a&at=${from + 1}`);
   for (const name of [...pages, ...["text", "hex", "JSON"].map((view) => `key?key=secret/a&view=${view}`)]) {
     const response = await page.request.get(`${cluster.url(1)}/ui/${name}`);

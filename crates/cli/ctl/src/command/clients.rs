@@ -33,7 +33,7 @@ pub(crate) struct Clients {
     #[arg(long, value_name = "KEY", add = crate::complete::keys())]
     for_key: Option<OsString>,
     /// The order of the clients.
-    #[arg(long, alias = "sort", value_parser = ORDERS, ignore_case = true, default_value = "requests")]
+    #[arg(long, value_parser = ORDERS, ignore_case = true, default_value = "requests")]
     sort_by: String,
     /// The most clients to list; 0 for all.
     #[arg(long, default_value = "100")]

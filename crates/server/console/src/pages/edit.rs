@@ -58,11 +58,6 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             Draft { key, text: String::new(), notation: Notation::Lf, base: 0, had_lease: false };
         return Ok(form(visit, &draft, &Review::default()));
     }
-    if visit.has("restore") {
-        // A released URL.
-        let parameters = [("key", visit.text("key")), ("at", visit.text("restore"))];
-        return Ok(layout::redirect(&visit.link("restore", &parameters)));
-    }
     let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
     let Some(base) = visit.number("base")? else {
         let base = current.mod_revision.to_string();

@@ -31,7 +31,6 @@ static TOPICS: &[Topic] = topics![
     "operations/explain.md",
     "operations/install.md",
     "operations/monitoring.md",
-    "operations/older-releases.md",
     "operations/out-of-space.md",
     "operations/regions.md",
     "operations/resize.md",

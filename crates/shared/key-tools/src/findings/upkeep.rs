@@ -84,20 +84,6 @@ fn find_in_metrics(name: &str, metrics: &Metrics, now_seconds: f64, found: &mut 
         }
     }
 
-    // An older release only counts its failures.
-    if metrics.value("metastore_backups_failing").is_none() {
-        let results = metrics.series("metastore_backups_total");
-        let failed = results.filter(|(labels, _)| label(labels, "result") == Some("failed"));
-        let count: f64 = failed.map(|(_, count)| count).sum();
-        if count > 0.0 {
-            found.add(
-                Kind::Backups,
-                format_args!("{name} has failed to write {count} backups since its start"),
-                BAD_BACKUPS,
-            );
-        }
-    }
-
     let notice = metrics.value("metastore_certificate_warning_seconds").unwrap_or(0.0);
     let ends = metrics.series("metastore_certificate_expiry_timestamp_seconds");
     for (labels, end) in ends.filter(|(_, end)| end - now_seconds <= notice) {

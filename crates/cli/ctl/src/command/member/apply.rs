@@ -97,7 +97,7 @@ async fn reach(context: &Context, wanted: &[Wanted]) -> Result<Reached, Failure>
         Err(Obstacle::Passing(silence)) => silence,
     };
     let wait = context.options.command_timeout.max(LAST_KNOWN_WAIT_MIN);
-    let last_known = tokio::time::timeout(wait, survey::last_known(context, wanted)).await;
+    let last_known = tokio::time::timeout(wait, survey::last_known(context)).await;
     last_known.unwrap_or(Err(silence)).map(Reached::LastKnown)
 }
 

@@ -1,4 +1,4 @@
-//! Asks a member of any release for what [`plans::members`] needs to know.
+//! Asks a member of MetaStore or etcd for what [`plans::members`] needs to know.
 
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
@@ -6,7 +6,7 @@ use ctl_core::join::join_all;
 use key_tools::reports;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest};
-use plans::members::{Fault, Member, Role, Wanted};
+use plans::members::{Fault, Member, Role};
 
 use super::session::Session;
 use crate::regions::{first_response, with_health};
@@ -48,7 +48,7 @@ pub(super) async fn current(session: &mut Session) -> Result<plans::members::Clu
     Ok(plans::members::Cluster { members, leader: status.leader })
 }
 
-/// Adds what can be found out about the members of etcd and of older releases, which do not report
+/// Adds what can be found out about the members of etcd and of 0.4.0, which do not report
 /// their health: full disks, TLS files that do not load, and whether they serve.
 pub(super) async fn probe_voters(
     session: &Session,
@@ -90,23 +90,12 @@ fn has_full_disk(id: u64, alarms: &[pb::AlarmMember], status: &pb::StatusRespons
 }
 
 /// What any member knows. It needs no quorum and may be old, so no change may rely on it.
-pub(super) async fn last_known(
-    context: &Context,
-    wanted: &[Wanted],
-) -> Result<plans::members::Cluster, Failure> {
+pub(super) async fn last_known(context: &Context) -> Result<plans::members::Cluster, Failure> {
     let (context, credentials) = context.without_login()?;
     let ask = async |cluster: &Cluster| cluster.region_status(credentials.clone()).await;
     let (_, status) = first_response(&context, ask).await?;
-    let member = |it: &RegionMember| Member {
-        peer_urls: match wanted.iter().find(|entry| entry.name == it.name) {
-            // An older release reports only the names.
-            Some(entry) if it.peer_urls.is_empty() => entry.peer_urls.clone(),
-            _ => it.peer_urls.iter().cloned().collect(),
-        },
-        ..reports::member(it)
-    };
     Ok(plans::members::Cluster {
-        members: status.members.iter().map(member).collect(),
+        members: status.members.iter().map(reports::member).collect(),
         leader: status.leader,
     })
 }
