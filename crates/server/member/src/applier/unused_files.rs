@@ -35,9 +35,7 @@ impl SaveMethod for UnusedFiles {
         match self.data_dir.remove_old_rocksdb() {
             Ok(paths) => {
                 for path in paths.iter().map(|path| path.display()) {
-                    // Users filter for this line by its released target.
                     tracing::info!(
-                        target: "member::startup::repair::old_files",
                         %path,
                         "removed old files, because the cluster has all their data"
                     );
