@@ -201,8 +201,9 @@ impl Release {
 
         let has_quorum = self.quorum_of(at).is_some() || is_planted(Planted::QuorumAssumed);
         if has_quorum {
-            report.directories =
-                disk.members.iter().map(|it| (it.member_id(), DIRECTORY)).collect();
+            // A registration would make a member that has never run count as one that has.
+            let served = disk.members.iter().filter(|it| !it.client_urls.is_empty());
+            report.directories = served.map(|it| (it.member_id(), DIRECTORY)).collect();
         }
 
         let theirs = asking.disk.as_ref();

@@ -174,14 +174,7 @@ impl MemoryPlanner {
     }
 
     fn free_bytes(&self, usage: MemoryUsage) -> u64 {
-        let used_bytes = usage.claimed_bytes();
-        let MemoryLimits { limit_bytes, reserve_bytes, .. } = self.limits;
-
-        // The member with the least room decides.
-        let older_bytes = (used_bytes + usage.older_keys_bytes).min(limit_bytes - reserve_bytes);
-        let used_bytes = used_bytes.max(older_bytes) + usage.older_history_bytes;
-
-        limit_bytes.saturating_sub(used_bytes + self.compaction_bytes())
+        self.limits.limit_bytes.saturating_sub(usage.claimed_bytes() + self.compaction_bytes())
     }
 
     fn compaction_bytes(&self) -> u64 {

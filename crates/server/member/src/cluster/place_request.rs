@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use super::progress::own_position;
 use crate::handle::MemberHandle;
 use crate::peer::PATH;
-use crate::peer::headers::{APPLICATION, CLUSTER, ENTRY, POSITION, QUORUM, REMOVAL, RUN};
+use crate::peer::headers::{APPLICATION, CLUSTER, ENTRY, POSITION, QUORUM, REMOVAL};
 use crate::peer::sender::{from_header, to_header};
 use crate::requests::messages::CoreInput;
 

@@ -1,5 +1,7 @@
 //! A member meets one of a release before 0.4.0. The test sends the handshake of that release.
 
+use std::net::TcpListener;
+
 use metastore_proto::etcdserverpb::MemberAddRequest;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use testkit::Member;
@@ -12,7 +14,8 @@ const ADVICE: &str = "install 0.4.0 on all members first";
 #[tokio::test]
 async fn an_older_peer_is_rejected_with_the_release_to_install_first() {
     let member = Member::start(&[]);
-    let url = format!("unix://{}/absent.sock", member.folder().display());
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", silent.local_addr().expect("it is bound"));
     let add = MemberAddRequest { peer_ur_ls: vec![url], is_learner: true };
     let mut cluster = ClusterClient::new(member.channel().await);
     let added = cluster.member_add(add).await.expect("added").into_inner();
@@ -31,11 +34,12 @@ async fn an_older_peer_is_rejected_with_the_release_to_install_first() {
         assert!(body.contains(ADVICE), "{body}");
     }
 
-    // With the header it gets to the next check, and fails there: no process has its peer URL.
+    // With the header it gets to the next check, and fails there: it names no run to call back.
     let upgraded = format!("{older}x-metastore-packed-history: 1\r\n");
     let (status, body) = send(member.peer_port, STREAM, &upgraded, "");
     assert_eq!(status, 421, "{body}");
 
+    member.wait_for_line(ADVICE);
     member.kv().await.put(put("key", "value")).await.expect("it still serves");
     let member = member.stopped().await;
     assert_eq!(member.log().matches(ADVICE).count(), 1, "{}", member.log());

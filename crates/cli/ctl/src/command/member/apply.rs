@@ -43,7 +43,7 @@ pub(crate) struct Apply {
 impl Apply {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let (wanted, output) = (list::parse(&self.members)?, regions::output(context)?);
-        let mut session = match reach(context, &wanted).await {
+        let mut session = match reach(context).await {
             Ok(Reached::Quorum(session)) => *session,
             Ok(Reached::LastKnown(cluster)) => return without_quorum(cluster, &wanted, output),
             Err(failure) => {
@@ -89,7 +89,7 @@ enum Reached {
     LastKnown(Cluster),
 }
 
-async fn reach(context: &Context, wanted: &[Wanted]) -> Result<Reached, Failure> {
+async fn reach(context: &Context) -> Result<Reached, Failure> {
     let context = &context.with_password_asked()?;
     let silence = match Session::open(context).await.map_err(Obstacle::from) {
         Ok(session) => return Ok(Reached::Quorum(Box::new(session))),
