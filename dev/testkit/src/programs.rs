@@ -120,6 +120,14 @@ pub fn go_program(name: &str) -> Option<PathBuf> {
     Some(built("compat/build", &[])?.join(name))
 }
 
+/// The commit of 0.4.0, the only release from which a cluster upgrades while it serves.
+pub const PREVIOUS_RELEASE: &str = "2d4e1603";
+
+/// The server of [`PREVIOUS_RELEASE`]. `None` means that the test is skipped.
+pub fn previous_release() -> Option<PathBuf> {
+    built("scripts/release/build-earlier", &[PREVIOUS_RELEASE])
+}
+
 /// Runs a build script of the checkout and returns the path that it prints. `None` means that the test is skipped.
 ///
 /// # Panics

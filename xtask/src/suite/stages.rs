@@ -28,7 +28,7 @@ pub(crate) const TEST_FULL: &[Stage] = &[
 pub(crate) const TEST_ALL: &[Stage] = &[
     Stage { name: "long", about: "most tests, with long searches and coverage", run: long },
     Stage { name: "file-faults", about: "every fault of every real file", run: file_faults },
-    Stage { name: "upgrades", about: "clusters with earlier releases", run: upgrades },
+    Stage { name: "upgrades", about: "clusters with the previous release", run: upgrades },
     Stage { name: "sanitizers", about: "short runs of the fuzzer", run: sanitizers },
     Stage {
         name: "packages",
@@ -68,7 +68,7 @@ const SHARED_WRITES: &str = "test(/^counts::a_get_takes_no_shared_lock_/)";
 const SANITIZERS: &str = "test(/^fuzz::tests::sanitized::/)";
 const PACKAGES: &str = "(package(e2e) & test(/^(image|packages::booted|portable)::/))";
 const UPGRADES: &str = "test(/^cluster::upgrade::|^drill::an_upgraded_cluster_\
-    |^pods::upgrades::a_release_of_the_first_chart_|^setup::the_previous_release_/)";
+    |^pods::upgrades::the_previous_release_|^setup::the_previous_release_/)";
 
 /// See `state::testing::search_scale`.
 const SEARCH_SCALE: &str = "METASTORE_SEARCH_SCALE";
@@ -93,12 +93,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
 ];
 
 /// The same for the tests of upgrades, which only `test-all` runs.
-const OLDER_RELEASES: &[&[&str]] = &[
-    &["scripts/release/build-earlier", "ca0a8d4"],
-    &["scripts/release/build-earlier", "741b8fbc"],
-    &["scripts/release/build-earlier", "d3c248cd"],
-    &["scripts/release/build-earlier", "bc060651"],
-];
+const PREVIOUS_RELEASE: &[&[&str]] = &[&["scripts/release/build-earlier", "2d4e1603"]];
 
 fn product(suite: &mut Suite<'_>) -> anyhow::Result<()> {
     make_test(suite, "--features rocksdb,testkit/rocksdb")
@@ -166,7 +161,7 @@ fn file_faults(suite: &mut Suite<'_>) -> anyhow::Result<()> {
 }
 
 fn upgrades(suite: &mut Suite<'_>) -> anyhow::Result<()> {
-    build_references(suite.root, OLDER_RELEASES)?;
+    build_references(suite.root, PREVIOUS_RELEASE)?;
     suite.run_tests("all", &["--run-ignored=all", "-E", UPGRADES])
 }
 

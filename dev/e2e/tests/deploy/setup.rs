@@ -8,7 +8,9 @@ use std::path::Path;
 use std::process::Command;
 
 use testkit::finished::run;
-use testkit::programs::{built, checkout, metastore, metastorectl, skipped, try_build};
+use testkit::programs::{
+    built, checkout, metastore, metastorectl, previous_release, skipped, try_build,
+};
 
 use crate::container::succeed;
 use crate::manual::go;
@@ -21,9 +23,6 @@ const COMMANDS_MAX: usize = 12;
 const MANUAL: [&str; 3] = ["package", "setup", "restore"];
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/deploy/setup");
-
-/// The last release without `metastore setup`.
-const EARLIER_RELEASE: &str = "bc060651";
 
 #[test]
 fn setting_up_and_restoring_take_few_commands() {
@@ -51,7 +50,7 @@ fn it_serves_while_its_package_and_its_cas_are_replaced() {
 
 #[test]
 fn the_previous_release_runs_with_its_files() {
-    let Some(earlier) = built("scripts/release/build-earlier", &[EARLIER_RELEASE]) else { return };
+    let Some(earlier) = previous_release() else { return };
 
     let mut shell = Command::new("bash");
     shell.env("EARLIER", earlier);

@@ -16,13 +16,10 @@ use std::process::Command;
 use e2e::until;
 use tempfile::TempDir;
 use testkit::finished::run;
-use testkit::programs::{built, checkout, released, skipped};
+use testkit::programs::{PREVIOUS_RELEASE, built, checkout, previous_release, released, skipped};
 
 use crate::container::{self, Container, succeed};
 use crate::manual::markdown::blocks;
-
-/// The last release whose packages debhelper has made.
-const DEBHELPER_RELEASE: &str = "648502091398cf74231405dd51efedb6f8c79989";
 
 /// Names for the scripts of the page, in its order.
 const MANUAL: [&str; 5] = ["deb", "etcd", "rpm", "plain", "disks"];
@@ -63,11 +60,10 @@ fn debians_etcd_server_is_replaced_with_its_data() {
 
 #[test]
 fn the_released_debs_are_upgraded_and_rolled_back() {
-    let Some(()) = installed("debhelper") else { return };
-    let Some(system) = System::new(&["adduser", "libssl3", "libstdc++6"]) else { return };
-    let Some(server) = built("scripts/release/build-earlier", &[DEBHELPER_RELEASE]) else { return };
+    let Some(system) = System::new(&["libstdc++6"]) else { return };
+    let Some(server) = previous_release() else { return };
     let mut pack = Command::new(here().join("pack-released"));
-    succeed(pack.arg(DEBHELPER_RELEASE).arg(server).arg(system.path("")).current_dir(checkout()));
+    succeed(pack.arg(PREVIOUS_RELEASE).arg(server).arg(system.path("")).current_dir(checkout()));
     system.play("released.sh");
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# From the debs of an earlier release, with both services, and back.
+# From the debs of the previous release, with both services, and back.
 
 printf '%s\n' ETCD_{LISTEN,ADVERTISE}_CLIENT_URLS=http://127.0.0.2:2379 \
     ETCD_{LISTEN,INITIAL_ADVERTISE}_PEER_URLS=http://127.0.0.2:2380 ETCD_INITIAL_CLUSTER=m1=http://127.0.0.2:2380 >/etc/default/etcd

@@ -5,6 +5,7 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 
 use e2e::yaml::{documents, items, text};
@@ -21,8 +22,8 @@ pub(super) const CHART: &str = "deploy/helm";
 pub(super) struct Release {
     pub(super) controller: Controller,
     pub(super) client: Client,
-    /// The directory of the chart in the checkout.
-    pub(super) chart: &'static str,
+    /// The directory of the chart, absolute or in the checkout.
+    pub(super) chart: PathBuf,
     /// Helm's `--wait`. Without it, the post hooks run during the rollout.
     pub(super) waits: bool,
     /// The arguments of `--set` in all successful revisions. The later ones take precedence.
@@ -38,7 +39,7 @@ impl Release {
         Release {
             controller,
             client,
-            chart: CHART,
+            chart: CHART.into(),
             waits: false,
             values: Vec::new(),
             revisions: Vec::new(),
@@ -57,7 +58,7 @@ impl Release {
         let action = if self.values.is_empty() { "install" } else { "upgrade" };
         note(&format!("helm {action} --wait={} --set {values}", self.waits));
         let mut helm = Command::new("helm");
-        helm.args(["template", RELEASE, self.chart, "--namespace", NAMESPACE]);
+        helm.args(["template", RELEASE]).arg(&self.chart).args(["--namespace", NAMESPACE]);
         helm.args((action == "upgrade").then_some("--is-upgrade"));
         helm.args(self.values.iter().flat_map(|earlier| ["--set", earlier]));
         let objects = documents(&output(helm.args(["--set", values]).current_dir(checkout()))?);

@@ -1,17 +1,16 @@
-//! `helm upgrade`: other sizes, changes that cannot work, and releases of the first chart.
+//! `helm upgrade`: other sizes, changes that cannot work, and the previous release.
 
+use std::path::Path;
+
+use e2e::shell;
 use rustix::process::Signal;
-use testkit::programs::built;
+use testkit::programs::{PREVIOUS_RELEASE, checkout, previous_release};
 
 use super::client::{Client, WITH_PASSWORD, WITH_TLS, create_secrets};
 use super::pod::image_path;
 use super::release::{CHART, Release};
 use super::sandbox::in_sandbox;
 use super::writer::Writer;
-
-const FIRST_CHART: &str = "dev/e2e/testdata/chart-0.1.0";
-/// A release of format level 1, which `cluster::upgrade` builds as well.
-const OLDER_RELEASE: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
 
 #[test]
 fn a_release_grows_and_shrinks_under_writes() {
@@ -83,21 +82,23 @@ fn a_rollback_without_the_password_fails_only_if_it_would_delete_a_pod() {
 }
 
 #[test]
-fn a_release_of_the_first_chart_is_upgraded_and_then_resized() {
-    let Some(older) = built("scripts/release/build-earlier", &[OLDER_RELEASE]) else { return };
+fn the_previous_release_is_upgraded_and_then_resized() {
+    let Some(older) = previous_release() else { return };
     in_sandbox(|| {
         std::os::unix::fs::symlink(older, image_path("metastore:old")).expect("create a link");
+        let archive =
+            format!("git -C '{}' archive {PREVIOUS_RELEASE} {CHART}", checkout().display());
+        shell(Path::new("."), &format!("{archive} | tar --extract"));
+
         let mut release = Release::new(Client::Anonymous);
-        release.chart = FIRST_CHART;
+        release.chart = std::fs::canonicalize(CHART).expect("it was extracted");
         release.deploy("image=metastore:old");
         let mut writer = Writer::start(release.client);
         writer.check(&mut release);
 
-        release.chart = CHART;
-        assert_rejected(&mut release, "image=metastore:new,replicas=5", "upgrade finalize");
+        release.chart = CHART.into();
         release.deploy("image=metastore:new");
         writer.check(&mut release);
-        release.ctl(0, "upgrade finalize");
         resize(&mut release, &mut writer, &[1, 3]);
     });
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use testkit::PATIENCE;
-use testkit::programs::{built, metastore};
+use testkit::programs::{metastore, previous_release};
 
 use super::budget::Budget;
 use super::client::DEFAULT;
@@ -15,8 +15,6 @@ use super::machines::{EAST, Machines, WEST};
 use super::plan::{Options, Plan};
 use super::tenants::Tenants;
 
-/// The last release of format level 4.
-const OLDER_RELEASE: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
 /// The pause between two attempts doubles, because many of them start a process.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -70,7 +68,7 @@ pub(super) fn server() -> PathBuf {
 
 fn older_release() -> Option<PathBuf> {
     let named = std::env::var_os("DRILL_OLDER_SERVER").map(PathBuf::from);
-    named.or_else(|| built("scripts/release/build-earlier", &[OLDER_RELEASE]))
+    named.or_else(previous_release)
 }
 
 impl Drill {

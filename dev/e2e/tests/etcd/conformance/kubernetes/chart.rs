@@ -14,7 +14,7 @@ use testkit::programs::{bare, checkout, skipped};
 
 use super::{ApiServer, Cluster, kube_apiserver};
 
-/// A release with chart 0.1.0.
+/// A commit whose chart runs its pods as root. Volumes and Helm's stored values outlive it.
 const OLDER_RELEASE: &str = "648502091398cf74231405dd51efedb6f8c79989";
 const CORE: &str = "/api/v1/namespaces/shop";
 const STATEFUL_SETS: &str = "/apis/apps/v1/namespaces/shop/statefulsets";

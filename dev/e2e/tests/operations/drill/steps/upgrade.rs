@@ -1,4 +1,4 @@
-//! Upgrades a cluster of an older release, one member after the other.
+//! Upgrades a cluster of the previous release, one member after the other.
 
 use std::path::Path;
 

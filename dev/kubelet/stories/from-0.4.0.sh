@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A release of chart 0.2.0 is upgraded with its old values, rolled back, and upgraded for good.
+# The chart and the image of 0.4.0 are upgraded with their old values, rolled back, and upgraded for good.
 
 install_older_release
 
