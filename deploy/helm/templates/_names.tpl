@@ -2,7 +2,7 @@
 Names and addresses. Two rules hold for all templates:
 
 - A definition begins with `metastore.`, because a parent chart shares the namespace of definitions.
-- A value that chart 0.1.0 lacks may be missing, because `helm upgrade --reuse-values` ignores the new values.yaml. So write
+- A value that an earlier chart lacks may be missing, because `helm upgrade --reuse-values` ignores the new values.yaml. So write
   `(.Values.restore).from`, and give the default here too.
 */ -}}
 

@@ -38,7 +38,7 @@ securityContext:
 {{- end }}
 
 {{- /*
-Not empty if the running pods have no security context, as those of chart 0.1.0, and the values ask for none. Their files belong to root.
+Not empty if the running pods have no security context, and the values ask for none. Their files belong to root.
 Some kinds of volumes ignore fsGroup, so another user might be unable to open them.
 */ -}}
 {{- define "metastore.keepsRoot" -}}

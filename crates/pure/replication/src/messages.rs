@@ -112,7 +112,7 @@ pub enum ConsensusInput {
     /// Another member says that this one has been removed from the cluster, and that nobody needs it any more.
     Expelled {
         by: MemberId,
-        /// It has a record of the removal. Members of format level 1 do not say that, and also expel members they never knew.
+        /// It has a record of the removal. A bare status, which a proxy may send too, proves nothing.
         is_recorded: bool,
     },
     /// The snapshot of [`ConsensusOutput::Install`] cannot be loaded, and the applier drops all entries until the next one.

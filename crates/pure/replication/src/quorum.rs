@@ -45,7 +45,7 @@ pub enum Risk {
 pub struct QuorumCheck {
     /// How long each member has been connected to this one, which is included.
     pub connected_ms: BTreeMap<MemberId, u64>,
-    /// `None` without a leader, or with one of an older release. Then only the connections count, as in etcd.
+    /// `None` without a leader. Then only the connections count, as in etcd.
     leader: Option<LeaderView>,
 }
 

@@ -68,7 +68,7 @@ pub struct ClusterReport {
     pub directories: BTreeMap<MemberId, DirectoryId>,
 }
 
-/// What the sender of a connection says about itself and about the receiver. Members of format level 1 say nothing.
+/// What the sender of a connection says about itself and about the receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Handshake {
     /// The highest format level that the sender reads.

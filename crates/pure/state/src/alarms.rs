@@ -5,7 +5,7 @@
 //!
 //! A full disk is different from a reached quota: the member falls behind, and the others go on without it. So its alarm refuses nothing as long as a majority of the voters has room.
 //!
-//! From [`FormatLevel::REPAIR`] on, the alarms of a member without a vote refuse nothing. Older releases would apply the log differently.
+//! From [`FormatLevel::REPAIR`] on, the alarms of a member without a vote refuse nothing. An older log is replayed by its own rules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -153,7 +153,7 @@ impl Keyspace {
                 self.clear_alarm(alarm);
             }
         }
-        // Only its own member clears the alarm of a disk. Older releases keep that of a removed voter.
+        // Only its own member clears the alarm of a disk. Below level 4, that of a removed voter stays.
         for member in self.tables.alarms.full_disks.clone() {
             if self.tables.format_level >= FormatLevel::REPAIR
                 && self.tables.members.was_removed(member)

@@ -37,7 +37,7 @@ pub struct Status {
     /// The highest term that etcd has seen.
     pub term: Term,
     pub stage: Stage,
-    /// `None` for a release that does not rehearse.
+    /// `None` until its rehearsal begins.
     pub rehearsal: Option<Rehearsal>,
 }
 

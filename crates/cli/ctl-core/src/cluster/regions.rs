@@ -81,7 +81,7 @@ impl Cluster {
 
 fn explain(failure: Failure) -> Failure {
     match failure.is_unknown_call() {
-        true => failure.advise("This member is etcd, or a MetaStore without regions."),
+        true => failure.advise("This member is etcd, which has no regions."),
         false => failure,
     }
 }

@@ -49,9 +49,7 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
         }
     }
     if failed.is_unknown_call() {
-        return Err(failed.advise(
-            "This member is etcd, or a MetaStore of format level 1. Ask a member that is upgraded.",
-        ));
+        return Err(failed.advise("This member is etcd. Ask a member that runs MetaStore."));
     }
     Err(failed)
 }

@@ -229,7 +229,7 @@ impl Keyspace {
             return Ok(Outcome::Alarm(vec![alarm]));
         }
         let was_following = tables.alarms.is_following();
-        // The quota may have been reached since the member proposed this. Older releases clear either alarm.
+        // The quota may have been reached since the member proposed this. Below format level 4, either alarm is cleared.
         let is_other = request.is_disk
             && tables.format_level >= FormatLevel::REPAIR
             && !tables.alarms.full_disks().contains(&alarm.member);

@@ -83,7 +83,7 @@ pub fn hash_all(view: &dyn EngineView, budget: &ReadBudget) -> Result<u32, ReadE
         crc = append(crc, record);
         next()
     })?;
-    // Releases without keyspaces must get the same hash.
+    // A cluster without tenants keeps the hash that it had before format level 3.
     for table in Table::ALL.into_iter().filter(|table| *table != Table::Keyspace) {
         crc = crc32c::crc32c_append(crc, &[table.prefix()]);
         view.scan(table, b"", &mut |key, value| {

@@ -69,7 +69,7 @@ impl Tenants {
         }
         let updated = self.redefine(default, Definition { settings, ..Definition::clone(&old) });
         let quota = |it: &Definition| it.settings.quota_bytes.checked_sub(1).unwrap_or(u64::MAX);
-        // Older releases keep the alarm.
+        // Below format level 4, the alarm stays.
         if default.tables.format_level >= FormatLevel::REPAIR
             && quota(&updated) > quota(&old)
             && let Some(tenant) = self.begin_change(updated.keyspace_id(), default)

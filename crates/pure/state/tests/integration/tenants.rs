@@ -207,7 +207,7 @@ fn a_higher_quota_with_room_clears_the_alarm_from_format_level_4_on() {
         member.restart();
         member.reader(id).published().tables.is_out_of_space()
     };
-    assert!(is_full_with(&mut member, 7_000), "older releases would keep it");
+    assert!(is_full_with(&mut member, 7_000), "it stays below level 4");
     member.apply_each(DEFAULT, [Operation::RaiseLevel(RaiseLevel { level: 4 })]);
     let are_full = [7_000, 6_000, 4_500, 4_600, 8_000, 0].map(|it| is_full_with(&mut member, it));
     assert_eq!(are_full, [true, true, true, true, false, false]);

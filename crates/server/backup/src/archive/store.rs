@@ -203,7 +203,7 @@ impl BackupStore {
     /// # Errors
     /// It is not an address, or the directory does not exist.
     pub fn open(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
-        // Releases up to 0.3.0 have written to a directory with the name of any unknown address.
+        // An old store may be a directory whose name is no valid address.
         let parsed = match Address::parse(address) {
             Err(_) if Path::new(address).is_dir() => Address::Directory(address.into()),
             parsed => parsed?,

@@ -164,7 +164,7 @@ impl<'a> Asker<'a> {
                 request = request.header(APPLICATION, to_header(&application.encode_to_vec()));
             }
             let response = send_once(self.dialer, &url, request).await?;
-            // etcd and older releases have only their reports.
+            // etcd has only its report.
             if response.status() != StatusCode::NOT_FOUND {
                 return read(response).await;
             }

@@ -75,13 +75,11 @@ pub struct Progress {
     pub is_corrupt: bool,
     #[prost(bool, tag = "11")]
     pub is_auth_enabled: bool,
-    /// Without its `entries_behind`. Older releases neither send nor read it.
+    /// Without its `entries_behind`.
     #[prost(message, optional, tag = "21")]
     pub catch_up: Option<CatchUp>,
-    /// Older releases neither send nor read it.
     #[prost(message, optional, tag = "22")]
     pub upkeep: Option<MemberUpkeep>,
-    /// Older releases neither send nor read it.
     #[prost(message, optional, tag = "23")]
     pub setup: Option<MemberSetup>,
 }

@@ -28,7 +28,7 @@ pub(crate) fn identify(sender: &Sender) -> HeaderMap {
     headers
 }
 
-/// `None` for an older release.
+/// `None` for etcd.
 pub(crate) fn sender_of(headers: &HeaderMap) -> Option<Sender> {
     let name = String::from_utf8_lossy(&from_header(headers, NAME)?).into_owned();
     Some(Sender {

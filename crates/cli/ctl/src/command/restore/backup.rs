@@ -67,7 +67,7 @@ pub(super) struct Earlier<'a> {
 pub(super) enum Origin {
     Own,
     Other,
-    /// A file in etcd's format says it only if it is a tenant's, from 0.2.0 on.
+    /// A file in etcd's format says it only if it is a tenant's, and an old one may not.
     Unknown,
 }
 

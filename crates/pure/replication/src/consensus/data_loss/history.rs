@@ -117,7 +117,7 @@ impl Consensus {
 
     /// Whether this member may be of another history. Raft would take equal indexes and terms for equal entries.
     pub(in crate::consensus) fn is_of_other_history(&self, member: MemberId) -> bool {
-        // A member of format level 1 sends no handshake. Its report comes a moment later.
+        // A handshake may prove nothing. The report of its sender comes a moment later.
         let was_never_added = || {
             let members = self.applied_members();
             members.is_some_and(|members| !members.was_removed(member)) && self.knows_every_change()

@@ -1,7 +1,7 @@
 //! What each raft message says about its sender's directory and history, and whether raft may see the message.
 //!
 //! A handshake would not be enough: two members with one history can get two while they are connected. The evidence is encoded as a
-//! field in front of raft's own, which older releases skip.
+//! field in front of raft's own.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -81,7 +81,7 @@ impl Evidence {
         bytes.put_u8(encrypted | fenced << 1 | resuming << 2 | later << 3);
     }
 
-    /// Takes it from the front of a message; `None` if an older release has sent that.
+    /// Takes it from the front of a message; `None` if the message has none.
     pub(crate) fn take(bytes: &mut Bytes) -> Option<Evidence> {
         if bytes.len() < EVIDENCE_BYTES || !bytes.starts_with(&HEAD) {
             return None;
