@@ -53,7 +53,7 @@ pub fn check_force(
         if other.has_quorum {
             return Err(Reason::NotAlone);
         }
-        // etcd has no position. One that has lost its data lists nobody.
+        // A member of etcd has no position. One that has lost its data lists nobody.
         if position.map_or(!other.report.members.is_empty(), |it| !it.is_fenced) {
             voting.insert(id);
         }

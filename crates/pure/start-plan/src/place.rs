@@ -71,7 +71,6 @@ pub(super) fn decide(inputs: Inputs<'_>, volume: Volume) -> Decision {
         }
         Ok(Some(place)) => {
             place.report.active_level.readable_by(flags.highest_level)?;
-            // A new cluster may not have raised its level yet.
             Ok(Step::Enter(Entry::new(place)))
         }
     }

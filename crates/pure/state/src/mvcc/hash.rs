@@ -83,7 +83,7 @@ pub fn hash_all(view: &dyn EngineView, budget: &ReadBudget) -> Result<u32, ReadE
         crc = append(crc, record);
         next()
     })?;
-    // A cluster without tenants keeps the hash that it had before format level 3.
+    // The table of keyspaces came with format level 3, and must not change the hash.
     for table in Table::ALL.into_iter().filter(|table| *table != Table::Keyspace) {
         crc = crc32c::crc32c_append(crc, &[table.prefix()]);
         view.scan(table, b"", &mut |key, value| {

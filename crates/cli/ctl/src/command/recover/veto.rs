@@ -60,7 +60,7 @@ pub(super) async fn ask_others(
 }
 
 /// `None` if no member responds.
-async fn probe(context: &Context, url: &String) -> Option<RecoverResponse> {
+async fn probe(context: &Context, url: &str) -> Option<RecoverResponse> {
     // A probe needs no credentials, and the operator has not named every address.
     let context = context.with_login("");
     let patience = context.options.dial_timeout.saturating_add(RESPONSE_WAIT);
