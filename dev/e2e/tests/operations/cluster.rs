@@ -23,7 +23,8 @@
 //! | [`mistakes`] | data directories that are emptied, restored or cloned |
 //! | [`lost_files`] | empty and damaged data directories that are repaired |
 //! | [`startups`] | missing mounts, forced survivors, and directories that are replaced |
-//! | [`upgrade`] | members of an older release |
+//! | [`upgrade`] | members of the previous release |
+//! | [`recordings`] | clusters, snapshots and backups that earlier releases have left |
 //! | [`disks`] | full, slow and damaged disks |
 //! | [`slow_snapshots`] | snapshots that take long, while the data in a small memory is replaced |
 //! | [`no_room`] | members whose old data is in the way of catching up |
@@ -64,6 +65,7 @@ mod no_room;
 mod partitions;
 mod prometheus;
 mod queues;
+mod recordings;
 mod recovery;
 mod regions;
 pub(crate) mod repair_reports;
