@@ -1,7 +1,7 @@
-# A member with the address 10.0.0.1 that is ready for production: TLS on all ports, limits, and an audit log.
+# A single member with the address 10.0.0.1, with TLS for clients and members, limits, and an audit log.
 #
-# For a cluster, combine it with the addresses of cluster/m1.yaml. metastore.yaml explains all settings, and
-# docs/security.md the steps to users and certificates.
+# Production also needs three members and backups: combine it with the addresses of cluster/m1.yaml, and see
+# docs/operations/backup.md. metastore.yaml explains all settings, and docs/security.md the steps to users and certificates.
 
 name: m1
 data-dir: /var/lib/metastore/data
