@@ -194,8 +194,8 @@ fn summary(
     tenant_count: usize,
 ) -> String {
     let origin = match opened.backup.format {
-        BackupFormat::Etcd => "etcd",
-        BackupFormat::MetaStore => "MetaStore",
+        BackupFormat::Etcd => "in etcd's format",
+        BackupFormat::MetaStore => "of MetaStore",
     };
     let as_of = opened.as_of_text();
     let bump = match bump_count {
@@ -214,7 +214,7 @@ fn summary(
     });
     let warning = opened.warning_lines();
     format!(
-        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{bump}{tenants}{log}{warning}",
+        "{} from a backup {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{bump}{tenants}{log}{warning}",
         member.location.path.display(),
         member.stamp.member.0,
         member.stamp.cluster.0,

@@ -61,7 +61,7 @@ impl Keys {
                 let secret = read_file(path)?;
                 let empty = |_| unusable(settings, path)("the file is empty");
 
-                // etcd and earlier releases accept only tokens that are signed with all bytes of the file.
+                // etcd accepts only tokens that are signed with all bytes of the file.
                 let signing = Some(EncodingKey::from_secret(&secret).map_err(empty)?);
                 let mut verifying = vec![DecodingKey::from_secret(&secret).map_err(empty)?];
                 let seen = text_file::secret(secret.clone()).unwrap_or_default().into_bytes();
