@@ -67,8 +67,13 @@ ctl() { # name, arguments
     env -i "$CTL" --endpoints="unix://$1:2379" --dial-timeout=30s --command-timeout=30s "${@:2}"
 }
 
+# The file `single` marks the first release, which has neither clusters nor users.
 as_root() {
-    ctl "$1" --user=root:example "${@:2}"
+    if [[ -e single ]]; then
+        ctl "$@"
+    else
+        ctl "$1" --user=root:example "${@:2}"
+    fi
 }
 
 as_tenant() {
