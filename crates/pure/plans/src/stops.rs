@@ -86,8 +86,11 @@ fn are_linked(one: &Member, other: &Member) -> bool {
     one.reaches(other) && other.reaches(one)
 }
 
-/// Names each pair once.
+/// Names each pair once, and in the same words for any order of the members.
 fn broken_links(members: &[&Member]) -> Vec<BrokenLink> {
+    let mut members = members.to_vec();
+    members.sort_by_key(|it| it.label());
+
     let mut links = Vec::new();
     for (index, one) in members.iter().enumerate() {
         for other in members[index + 1..].iter().filter(|other| !are_linked(one, other)) {

@@ -38,6 +38,16 @@ fn a_link_that_fails_in_one_direction_is_named() {
 }
 
 #[test]
+fn a_link_that_fails_in_both_directions_has_one_name() {
+    let mut cluster = cut(cluster("vvv"), &[(2, 3), (3, 2)]);
+
+    for _ in 0..2 {
+        assert_eq!(without(&cluster, &[1]).reasons(), ["m2 does not reach m3"]);
+        cluster.members.reverse();
+    }
+}
+
+#[test]
 fn one_voter_that_reaches_a_quorum_is_not_enough() {
     let star = cut(cluster("vvvvv"), &[(3, 4), (3, 5), (4, 5)]);
     assert!(!without(&star, &[1]).has_quorum());

@@ -34,7 +34,6 @@ fn expect_no(cluster: &Cluster, reason: &str) {
     cluster.fails(1, "member ok-to-stop m1", reason);
     assert!(!console_promises(cluster));
 
-    // Either end of a broken link may notice it first, so the reason may change once.
     let status = cluster.eventually(1, "region status", reason);
     assert!(status.contains("does not survive the loss of a voter"), "{status}");
 
