@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conventions::text_file;
 
@@ -12,7 +12,7 @@ use crate::output::{ESCAPES, say};
 
 /// How far the input after a password is searched for more of it. The input need not end: `yes`
 /// writes forever, and a program may keep its pipe open.
-const FURTHER_LINES_MAX: usize = 100;
+const LINES_MAX: usize = 100;
 const FURTHER_LINES_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The bytes of an argument.
@@ -54,55 +54,49 @@ pub fn password(prompt: &str) -> Result<String, Failure> {
 
 /// The line on standard input, read as in a password file. It may be repeated, as for a prompt.
 pub fn piped_password() -> Result<String, Failure> {
-    let text = read_secret()?;
-    let password = text.lines().next().unwrap_or_default().trim_end();
+    let failed = |error: std::io::Error| Failure::io("read the input", &error);
+    let input = read_lines().map_err(failed)?;
+    let text = text_file::secret(&input).map_err(std::io::Error::other).map_err(failed)?;
 
-    if text.lines().any(|line| is_other_line(line, password)) || has_other_line(password) {
+    let mut lines = text.lines().map(str::trim_end).filter(|line| !line.is_empty());
+    let password = lines.next().unwrap_or_default();
+    if lines.any(|line| line != password) {
         let failure = Failure::arguments("the password on standard input has several lines");
         return Err(failure.advise("Nothing was changed. Pass one line, as `head -n 1` does."));
+    }
+
+    let whole = text_file::decode(&input).unwrap_or_default();
+    if whole.lines().any(|line| line.ends_with([' ', '\t'])) {
+        say("Warning: the spaces around the password are left out, as in a password file.");
     }
     Ok(password.to_owned())
 }
 
-/// Whether the rest of standard input has anything but this password.
-fn has_other_line(password: &str) -> bool {
-    if std::io::stdin().is_terminal() {
-        return false;
-    }
-
-    let password = password.to_owned();
-    let (sender, found) = mpsc::channel();
+/// One line of a terminal, or what other input has soon after its first line that is not blank.
+fn read_lines() -> std::io::Result<Vec<u8>> {
+    let lines_max = if std::io::stdin().is_terminal() { 1 } else { LINES_MAX };
+    let (sender, lines) = mpsc::channel();
     std::thread::spawn(move || {
-        let mut lines = std::io::stdin().lines().take(FURTHER_LINES_MAX);
-        sender.send(lines.any(|line| line.map_or(true, |line| is_other_line(&line, &password))))
+        let read = || {
+            let mut line = Vec::new();
+            let result = std::io::stdin().lock().read_until(b'\n', &mut line);
+            result.map(|size| (size > 0).then_some(line)).transpose()
+        };
+        std::iter::from_fn(read).take(lines_max).try_for_each(|line| sender.send(line))
     });
-    found.recv_timeout(FURTHER_LINES_WAIT_MAX).unwrap_or(false)
-}
 
-fn is_other_line(line: &str, password: &str) -> bool {
-    !text_file::secret(line.into()).is_ok_and(|line| line.is_empty() || line == password)
-}
-
-/// The first line of standard input that is not blank, or all lines of a file in UTF-16.
-fn read_secret() -> Result<String, Failure> {
-    let failed = |error: std::io::Error| Failure::io("read the input", &error);
-    loop {
-        let mut bytes = Vec::new();
-        std::io::stdin().lock().read_until(b'\n', &mut bytes).map_err(failed)?;
-        // In UTF-16, that byte does not end a line.
-        if bytes.contains(&0) || matches!(bytes.first(), Some(0xfe | 0xff)) {
-            bytes.extend(read_all().map_err(failed)?);
-        }
-        let is_last = bytes.is_empty() || std::io::stdin().is_terminal();
-        let spaces_count = bytes.iter().filter(|byte| b" \t".contains(byte)).count();
-        let text = text_file::secret(bytes).map_err(std::io::Error::other).map_err(failed)?;
-        if is_last || !text.is_empty() {
-            if text.matches([' ', '\t']).count() < spaces_count {
-                say("Warning: the spaces around the password are left out, as in a password file.");
-            }
-            return Ok(text);
-        }
+    let mut input = Vec::new();
+    while input.trim_ascii().is_empty()
+        && let Ok(line) = lines.recv()
+    {
+        input.extend(line?);
     }
+
+    let deadline = Instant::now() + FURTHER_LINES_WAIT_MAX;
+    while let Ok(line) = lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        input.extend(line?);
+    }
+    Ok(input)
 }
 
 /// The password that a person sees in a file.
@@ -110,7 +104,7 @@ pub fn password_file(path: &str) -> Result<String, Failure> {
     let failed = |error: std::io::Error| Failure::io(&format!("read {path}"), &error);
     let file = std::fs::read(path).map_err(failed)?;
 
-    let password = text_file::secret(file).map_err(std::io::Error::other).map_err(failed)?;
+    let password = text_file::secret(&file).map_err(std::io::Error::other).map_err(failed)?;
     if password.is_empty() {
         return Err(Failure::arguments(format!("the password in {path} is empty")));
     }

@@ -118,8 +118,7 @@ pub(crate) fn change(context: &Context, name: Option<&str>, delete: bool) -> Res
 impl Contexts {
     fn read(path: &Path) -> Result<Contexts, Failure> {
         let doing = || format!("read {}", path.display());
-        let decode = |file| conventions::text_file::decode(file).map_err(std::io::Error::other);
-        let text = match std::fs::read(path).and_then(decode) {
+        let text = match conventions::text_file::read(path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contexts::default()),
             Err(error) => return Err(Failure::io(&doing(), &error)),

@@ -1,11 +1,14 @@
 //! Writes files that are complete or missing after any interruption, and that others cannot read.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use tempfile::Builder;
+
+const TEMPORARY: &str = ".setup.tmp";
 
 /// Lets only the owner read the file.
 pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
@@ -19,19 +22,20 @@ pub(crate) fn write_for(path: &Path, text: &str, group: Option<u32>) -> Result<(
     }
 
     let replace = || -> io::Result<()> {
-        let temporary = path.with_file_name(".setup.tmp");
-        remove(&temporary)?;
+        // With a random name, each kill would leave another copy of a secret.
+        let directory = path.parent().unwrap_or(path);
+        remove(&directory.join(TEMPORARY))?;
+        let mut file = Builder::new().prefix(TEMPORARY).rand_bytes(0).tempfile_in(directory)?;
 
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         if group.is_some() {
             fchown(&file, None, group)?;
-            file.set_permissions(Permissions::from_mode(0o640))?;
+            file.as_file().set_permissions(Permissions::from_mode(0o640))?;
         }
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
+        file.as_file().sync_all()?;
 
-        rename(&temporary, path)
+        file.persist(path)?;
+        File::open(directory)?.sync_all()
     };
     replace().with_context(|| format!("write {}", path.display()))
 }
@@ -43,8 +47,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Reads a text as editors save it. `None` if there is no such file.
 pub(crate) fn read(path: &Path) -> Result<Option<String>> {
-    let decode = |bytes| conventions::text_file::decode(bytes).map_err(io::Error::other);
-    match fs::read(path).and_then(decode) {
+    match conventions::text_file::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         read => read.map(Some).with_context(|| format!("read {}", path.display())),
     }
@@ -103,17 +106,12 @@ pub(crate) fn contents(directory: &Path) -> Result<Vec<String>> {
 /// A path or a text as one word of a shell.
 pub(crate) fn quoted(word: impl AsRef<Path>) -> String {
     let word = word.as_ref().to_string_lossy();
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/.-_=:,@+".contains(it);
-
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.into_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    shlex::try_quote(&word).expect("no path or argument has a zero byte").into_owned()
 }
 
 /// So many random bytes, as hexadecimal digits.
 pub(crate) fn random_hex<const BYTES: usize>() -> Result<String> {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("get random bytes: {error}"))?;
-    Ok(bytes.map(|byte| format!("{byte:02x}")).concat())
+    Ok(hex::encode(bytes))
 }

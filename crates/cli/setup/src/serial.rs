@@ -54,15 +54,14 @@ impl TryFrom<String> for Serial {
     type Error = anyhow::Error;
 
     fn try_from(digits: String) -> Result<Serial> {
-        let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-        let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+        let bytes = hex::decode(digits).ok();
         Ok(Serial::from_bytes(&bytes.context("a serial number has pairs of hexadecimal digits")?))
     }
 }
 
 impl From<Serial> for String {
     fn from(serial: Serial) -> String {
-        serial.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(serial.0)
     }
 }
 

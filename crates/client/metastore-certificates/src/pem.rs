@@ -24,7 +24,8 @@ pub fn blocks(pem: &[u8]) -> Vec<Block> {
 /// The text in which the blocks are searched. Only its ASCII characters are reliable.
 ///
 /// UTF-16 adds only zeros and a byte order mark to ASCII, and text in UTF-8 has none of these bytes. Dropping them also reads a bundle
-/// whose parts have different encodings.
+/// whose parts have different encodings, as PowerShell's `>>` makes one. A decoder would skip a part
+/// without an error, and with it a list of revocations.
 pub fn text(pem: &[u8]) -> String {
     let mut bytes = pem.to_vec();
     bytes.retain(|byte| !matches!(byte, 0 | 0xfe | 0xff));

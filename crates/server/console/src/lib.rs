@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request ─▶ guard ─▶ Visit: caller, keyspace, parameters, language ─▶ a page ─▶ api
-//!            host, origin                                               └▶ Markup or Problem ─▶ layout
+//!            host, origin                                               └▶ Html or Problem ─▶ layout
 //! ```
 //!
 //! | folder | job |

@@ -30,8 +30,8 @@ use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 
 use crate::limits::DATA_KEYS_MAX;
 
+pub(crate) use master_keys::Unwrapped;
 pub use master_keys::{MasterKeys, MasterKeysError};
-pub(crate) use master_keys::{Unwrapped, to_hex};
 pub(crate) use sealed_file::{
     SealedPieces, SealedReader, SealedWriter, content_bytes, sealed_bytes,
 };

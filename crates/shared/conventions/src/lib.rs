@@ -1,6 +1,7 @@
 //! Conventions that the server and the command line share with each other and with etcd's tools.
 
 pub mod console;
+mod cookies;
 pub mod dns;
 pub mod duration;
 mod hash;
@@ -13,6 +14,7 @@ pub mod srv;
 mod table;
 pub mod text_file;
 
+pub use cookies::cookies;
 pub use hash::{sha1, sha256};
 pub use prefix::prefix_end;
 pub use size::{EXPECTED_SIZE, parse_size, size};

@@ -2,43 +2,35 @@
 
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable as _, RetryableWithContext as _};
+
 use crate::store::{Refusal, Store};
 
 /// The pauses double, and add up to about a minute.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-const PAUSES_MAX: u32 = 60;
-
-/// The pauses of one request.
-#[derive(Debug, Default)]
-pub struct Backoff {
-    pauses: u32,
-}
-
-impl Backoff {
-    /// Returns the error, unless the request should be sent again.
-    pub async fn pause<S: Store>(&mut self, error: S::Error) -> Result<(), S::Error> {
-        if self.pauses == PAUSES_MAX || S::refusal(&error) != Some(Refusal::TooManyRequests) {
-            return Err(error);
-        }
-        let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.pauses));
-        self.pauses += 1;
-        tokio::time::sleep(pause.min(PAUSE_MAX)).await;
-        Ok(())
-    }
-}
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(20))
+    .with_max_delay(Duration::from_secs(1))
+    .with_max_times(60);
 
 /// Sends a request until it is admitted.
 pub async fn admitted<S: Store, T, F>(send: impl Fn() -> F) -> Result<T, S::Error>
 where
     F: Future<Output = Result<T, S::Error>>,
 {
-    let mut backoff = Backoff::default();
-    loop {
-        let error = match send().await {
-            Ok(response) => return Ok(response),
-            Err(error) => error,
-        };
-        backoff.pause::<S>(error).await?;
-    }
+    send.retry(PAUSES).when(is_rejected::<S>).await
+}
+
+/// The same for a request that changes its `sender`, such as that for the next page of a list.
+pub async fn admitted_from<S: Store, C, T, F>(
+    sender: C,
+    send: impl FnMut(C) -> F,
+) -> (C, Result<T, S::Error>)
+where
+    F: Future<Output = (C, Result<T, S::Error>)>,
+{
+    send.retry(PAUSES).context(sender).when(is_rejected::<S>).await
+}
+
+fn is_rejected<S: Store>(error: &S::Error) -> bool {
+    S::refusal(error) == Some(Refusal::TooManyRequests)
 }

@@ -1,6 +1,8 @@
 //! Times as operators type and read them.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
+
+use chrono::{DateTime, Utc};
 
 /// Reads an age such as `5m`, or a time such as `2030-01-31 12:00:00`. That is in UTC, unless it ends with an offset such as
 /// `+02:00`.
@@ -9,16 +11,9 @@ pub fn parse(text: &str, now: SystemTime) -> Option<SystemTime> {
     if let Ok(age) = conventions::duration::parse(text) {
         return now.checked_sub(age);
     }
-    let split = text.len().checked_sub("+00:00".len()).and_then(|at| text.split_at_checked(at));
-    let Some((local, offset)) = split.filter(|(_, offset)| offset.starts_with(['+', '-'])) else {
-        return humantime::parse_rfc3339_weak(text).ok();
-    };
-    let local = humantime::parse_rfc3339_weak(local.trim_end()).ok()?;
-    let (hours, minutes) = offset[1..].split_once(':')?;
-    let minutes =
-        u64::from(hours.parse::<u8>().ok()?) * 60 + u64::from(minutes.parse::<u8>().ok()?);
-    let distance = Duration::from_secs(minutes * 60);
-    if offset.starts_with('+') { local.checked_sub(distance) } else { local.checked_add(distance) }
+
+    let with_offset = text.parse::<DateTime<Utc>>().map(SystemTime::from);
+    with_offset.or_else(|_| humantime::parse_rfc3339_weak(text)).ok()
 }
 
 /// In UTC, and rounded down to a second. [`parse`] reads it.

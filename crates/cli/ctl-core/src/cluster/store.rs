@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use key_tools::backoff::Backoff;
+use key_tools::backoff::admitted_from;
 use key_tools::store::{Listed, Refusal, Selection, Store};
 use metastore_client::{Get, KeyRange, Reason, Rpc};
 use metastore_proto::calls::Method;
@@ -111,15 +111,14 @@ impl Store for Cluster {
         };
         let get = Get::range(range).revision(revision);
         let pages = self.client.pages(if has_values { get } else { get.keys_only() });
-        let pages = stream::try_unfold(pages, |mut pages| async move {
-            let mut backoff = Backoff::default();
-            let page = loop {
-                match pages.next().await {
-                    Ok(page) => break page,
-                    Err(error) => backoff.pause::<Cluster>(error.into()).await?,
-                }
-            };
-            let page = page.map(|page| page.into_iter().map(message).map(Ok));
+        let pages = stream::try_unfold(pages, |pages| async move {
+            let (pages, page) = admitted_from::<Cluster, _, _, _>(pages, |mut pages| async move {
+                let page = pages.next().await.map_err(Failure::from);
+                (pages, page)
+            })
+            .await;
+
+            let page = page?.map(|page| page.into_iter().map(message).map(Ok));
             Ok::<_, Failure>(page.map(|page| (stream::iter(page), pages)))
         });
         pages.try_flatten().inspect_ok(|kv| self.count(kv)).boxed()

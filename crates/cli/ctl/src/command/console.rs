@@ -138,7 +138,6 @@ fn text(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 /// The `NAME=VALUE` of each cookie of a request.
-fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = &str> {
-    let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
-    lines.flat_map(|line| line.split(';')).map(str::trim)
+fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = String> {
+    conventions::cookies(headers).map(|(name, value)| format!("{name}={value}"))
 }

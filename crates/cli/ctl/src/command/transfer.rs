@@ -135,7 +135,7 @@ impl Import {
 fn parse(file: Vec<u8>, progress: &Progress) -> Result<Vec<KeyValue>, Failure> {
     let invalid =
         |why: String| Failure::new(Exit::InvalidInput, why).advise("Nothing was written.");
-    let text = conventions::text_file::decode(file).map_err(|error| invalid(error.to_string()))?;
+    let text = conventions::text_file::decode(&file).map_err(|error| invalid(error.to_string()))?;
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let parse = |(line, number): (&str, u64)| {
         JsonLine::parse(line).map_err(|why| invalid(format!("line {number}: {why}")))

@@ -57,7 +57,7 @@ impl KeyspaceApi {
     }
 
     async fn enable_with_password(&self, path: &Path) -> Result<(), EnableError> {
-        let password = text_file::secret(std::fs::read(path)?).map_err(std::io::Error::other)?;
+        let password = text_file::secret(&std::fs::read(path)?).map_err(std::io::Error::other)?;
         if password.is_empty() {
             return Err(EnableError::Empty);
         }

@@ -10,7 +10,7 @@ use object_store::ClientConfigKey;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::path::Path as ObjectPath;
 
-use super::proxy::Proxy;
+use super::proxy::proxy_url;
 
 /// The prefix of addresses in S3.
 const S3: &str = "s3://";
@@ -131,7 +131,7 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         Key::Region | Key::DefaultRegion if !is_name(value) => {
             bail!("it is not a region such as {DEFAULT_REGION}")
         }
-        Key::Client(ClientConfigKey::ProxyUrl) if !is_proxy(value) => {
+        Key::Client(ClientConfigKey::ProxyUrl) if proxy_url(value).is_none() => {
             bail!("it is not a proxy such as http://proxy.example.com:3128")
         }
         Key::VirtualHostedStyleRequest
@@ -145,18 +145,6 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         _ if value.contains(char::is_control) => bail!("it has a line break or a tab inside"),
         _ => Ok(()),
     }
-}
-
-fn is_proxy(value: &str) -> bool {
-    // With a typo in the scheme, the scheme would be taken for the host and the rest for a path.
-    let has_no_path = |url: Uri| url.path() == "/" && is_endpoint(&url.to_string());
-
-    // Before a login, it would become a part of that.
-    let rest = value.split_once("://").map_or(value, |(_, rest)| rest).to_ascii_lowercase();
-    let has_stray_scheme =
-        ["http:/", "http/", "https:/", "https/"].iter().any(|it| rest.starts_with(it));
-
-    !has_stray_scheme && Proxy::parse(value).is_some_and(|proxy| has_no_path(proxy.url))
 }
 
 fn is_endpoint(value: &str) -> bool {
@@ -205,10 +193,11 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_needs_no_scheme_and_its_password_may_have_slashes() {
-        for value in ["gate:3128", "u:/pw@gate:3128", "http://u:p/w@gate:3128/", "http://[::1]:80"]
+    fn a_proxy_needs_no_scheme() {
+        for value in
+            ["gate:3128", "u:p@w@gate:3128", "http://u:p%2Fw@gate:3128/", "http://[::1]:80"]
         {
-            assert!(is_proxy(value), "{value}");
+            assert!(proxy_url(value).is_some(), "{value}");
         }
     }
 

@@ -9,7 +9,7 @@
 use std::error::Error;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::header::{HOST, PROXY_AUTHORIZATION};
@@ -22,6 +22,7 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{self, Client};
+use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use metastore_dial::Connector as TcpConnector;
 use object_store::ClientOptions;
@@ -38,7 +39,7 @@ use tower::Service as _;
 use tower::util::MapResponse;
 
 use super::progress::{WatchedBody, unless_stalled};
-use super::proxy::{Proxies, Proxy};
+use super::proxy::Proxies;
 
 const NO_AUTHORITY: &str =
     "the system trusts no CA: install ca-certificates, or set AWS_CA_BUNDLE to the CA of the store";
@@ -65,8 +66,9 @@ pub(super) struct Connector {
 struct Service {
     dialer: Dialer,
     direct: Client<Dialer, WatchedBody>,
-    /// If there is a proxy for `https`.
-    tunneled: Option<Client<HttpsConnector<Tunnel<Dialer>>, WatchedBody>>,
+    tls: Arc<ClientConfig>,
+    /// Made for the first request that needs it. All URLs with `https` have the same proxy.
+    tunneled: OnceLock<Client<HttpsConnector<Tunnel<Dialer>>, WatchedBody>>,
     proxies: Proxies,
     /// Why no request with TLS can succeed.
     tls_error: Option<String>,
@@ -103,15 +105,11 @@ impl HttpConnector for Connector {
         let tls = tls.dangerous().with_custom_certificate_verifier(authorities);
         let tls = Arc::new(tls.with_no_client_auth());
         let dialer = Dialer::from((tcp, Arc::clone(&tls)));
-        let tunneled = self.proxies.https.clone().map(|Proxy { url, authorization }| {
-            let tunnel = Tunnel::new(url, dialer.clone());
-            let tunnel = authorization.into_iter().fold(tunnel, Tunnel::with_auth);
-            client(HttpsConnector::from((tunnel, tls)))
-        });
         Ok(HttpClient::new(Service {
             direct: client(dialer.clone()),
             dialer,
-            tunneled,
+            tls,
+            tunneled: OnceLock::new(),
             proxies: self.proxies.clone(),
             tls_error: self.authorities.clone().err(),
             answer_max: self.answer_max,
@@ -154,23 +152,34 @@ impl Service {
             // Requests that fail with this kind are not repeated.
             return Err(failure(HttpErrorKind::Unknown, error.as_str()));
         }
-        let response = match (self.proxies.of(request.uri()), &self.tunneled) {
-            (None, _) => self.direct.request(request),
-            (Some(_), Some(tunneled)) if is_tls => tunneled.request(request),
-            (Some(proxy), _) => return self.forward(proxy, request).await,
+        let response = match self.proxies.of(request.uri()) {
+            None => self.direct.request(request),
+            Some(proxy) if is_tls => self.tunneled(&proxy).request(request),
+            Some(proxy) => return self.forward(&proxy, request).await,
         };
         response.await.map_err(request_failure)
+    }
+
+    fn tunneled(&self, proxy: &Intercept) -> &Client<HttpsConnector<Tunnel<Dialer>>, WatchedBody> {
+        self.tunneled.get_or_init(|| {
+            let tunnel = Tunnel::new(proxy.uri().clone(), self.dialer.clone());
+            let tunnel = proxy.basic_auth().into_iter().cloned().fold(tunnel, Tunnel::with_auth);
+            client(HttpsConnector::from((tunnel, Arc::clone(&self.tls))))
+        })
     }
 
     /// Sends a request without TLS to a proxy, on a connection of its own. Proxies allow tunnels only to the ports of TLS.
     async fn forward(
         &self,
-        proxy: &Proxy,
+        proxy: &Intercept,
         mut request: Request<WatchedBody>,
     ) -> Result<Response<Incoming>, HttpError> {
         let failed = |error| HttpError::new(HttpErrorKind::Request, error);
-        let socket = self.dialer.clone().call(proxy.url.clone()).await.map_err(|error| {
-            failure(HttpErrorKind::Connect, format!("connect to the proxy {}: {error}", proxy.url))
+        let socket = self.dialer.clone().call(proxy.uri().clone()).await.map_err(|error| {
+            failure(
+                HttpErrorKind::Connect,
+                format!("connect to the proxy {}: {error}", proxy.uri()),
+            )
         })?;
         let (mut requests, connection) = http1::handshake(socket).await.map_err(failed)?;
         // It ends with the response.
@@ -179,7 +188,7 @@ impl Service {
         if let Some(Ok(host)) = host {
             request.headers_mut().entry(HOST).or_insert(host);
         }
-        if let Some(authorization) = &proxy.authorization {
+        if let Some(authorization) = proxy.basic_auth() {
             request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
         }
         requests.send_request(request).await.map_err(failed)
@@ -286,7 +295,7 @@ mod tests {
     #[tokio::test]
     async fn without_authorities_only_requests_with_tls_fail() {
         let (store, _server) = mock().await;
-        let connector = connector(Proxies::default(), Err(NO_AUTHORITY.to_owned()));
+        let connector = connector(Proxies::read(|_| None), Err(NO_AUTHORITY.to_owned()));
         let error = get(&connector, &format!("https://{store}/")).await.expect_err("no CA");
         assert!(error.contains(NO_AUTHORITY), "{error}");
         assert_eq!(get(&connector, &format!("http://{store}/")).await, Ok(403));
@@ -305,7 +314,7 @@ mod tests {
             // It stays open.
             stream
         });
-        let connector = Connector::new(Duration::from_millis(200), Proxies::default());
+        let connector = Connector::new(Duration::from_millis(200), Proxies::read(|_| None));
         let client = connector.connect(&ClientOptions::default()).expect("a client");
         let request = Request::get(format!("http://{address}/")).body(HttpRequestBody::empty());
         let answer = client.execute(request.expect("a valid request")).await.expect("a head");

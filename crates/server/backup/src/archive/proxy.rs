@@ -8,31 +8,18 @@
 //!
 //! The names may have lower case. The services that give a machine its credentials are always reached directly.
 
-use std::net::IpAddr;
+use std::sync::Arc;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use http::uri::Scheme;
-use http::{HeaderValue, Uri};
-use ipnet::IpNet;
-use percent_encoding::percent_decode_str;
+use http::Uri;
+use http::uri::Authority;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use url::Url;
 
 /// The networks of those services.
 const ALWAYS_DIRECT: &str = "169.254.0.0/16,fd00:ec2::/32";
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct Proxies {
-    http: Option<Proxy>,
-    pub(super) https: Option<Proxy>,
-    /// Hosts that are reached directly, in lower case.
-    excluded: String,
-}
-
 #[derive(Clone, Debug)]
-pub(super) struct Proxy {
-    /// Without user and password.
-    pub(super) url: Uri,
-    pub(super) authorization: Option<HeaderValue>,
-}
+pub(super) struct Proxies(Arc<Matcher>);
 
 impl Proxies {
     pub(super) fn from_env() -> Proxies {
@@ -45,62 +32,42 @@ impl Proxies {
             names.find_map(|name| Some((variable(&name).filter(|text| !text.is_empty())?, name)))
         };
         let proxy = |of_scheme| {
-            let (url, name) = first(&["AWS_PROXY_URL", of_scheme, "ALL_PROXY"])?;
-            let proxy = Proxy::parse(url.trim());
-            if proxy.is_none() {
+            let (text, name) = first(&["AWS_PROXY_URL", of_scheme, "ALL_PROXY"])?;
+            let url = proxy_url(&text);
+            if url.is_none() {
                 tracing::warn!(name, "the variable names no HTTP proxy, and is not used for S3");
             }
-            proxy
+            url.map(String::from)
         };
+
         let (excluded, _) = first(&["AWS_PROXY_EXCLUDES", "NO_PROXY"]).unwrap_or_default();
-        let excluded = format!("{ALWAYS_DIRECT},{}", excluded.to_lowercase());
-        Proxies { http: proxy("HTTP_PROXY"), https: proxy("HTTPS_PROXY"), excluded }
+        let excluded: Vec<String> = excluded.split([',', ' ']).map(exclusion).collect();
+
+        let matcher = Matcher::builder()
+            .http(proxy("HTTP_PROXY").unwrap_or_default())
+            .https(proxy("HTTPS_PROXY").unwrap_or_default())
+            .no(format!("{ALWAYS_DIRECT},{}", excluded.join(",")));
+        Proxies(Arc::new(matcher.build_lossy()))
     }
 
     /// The proxy for a request, if it has one.
-    pub(super) fn of(&self, url: &Uri) -> Option<&Proxy> {
-        let is_tls = url.scheme() == Some(&Scheme::HTTPS);
-        let proxy = if is_tls { &self.https } else { &self.http }.as_ref()?;
-        let host = url.host()?.trim_matches(['[', ']']).to_lowercase();
-        let port = format!(":{}", url.port_u16().unwrap_or(if is_tls { 443 } else { 80 }));
-        let mut entries = self.excluded.split([',', ' ']).filter(|entry| !entry.is_empty());
-        let is_excluded = entries.any(|entry| {
-            covers(entry, &host) || entry.strip_suffix(&port).is_some_and(|at| covers(at, &host))
-        });
-        (!is_excluded).then_some(proxy)
+    pub(super) fn of(&self, url: &Uri) -> Option<Intercept> {
+        self.0.intercept(url)
     }
 }
 
-/// Whether an entry of `NO_PROXY` is the host, its domain or its network.
-fn covers(entry: &str, host: &str) -> bool {
-    let entry = entry.trim_matches(['[', ']']);
-    match host.parse::<IpAddr>() {
-        _ if entry == "*" => true,
-        Ok(ip) => {
-            entry.parse() == Ok(ip) || entry.parse().is_ok_and(|net: IpNet| net.contains(&ip))
-        }
-        Err(_) => {
-            let rest = host.strip_suffix(entry.trim_start_matches(['*', '.']));
-            rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-        }
-    }
+/// `None` unless the text names an HTTP proxy. With a typo in the scheme, the rest is a path.
+pub(super) fn proxy_url(text: &str) -> Option<Url> {
+    let scheme = if text.contains("://") { "" } else { "http://" };
+    let url = Url::parse(&format!("{scheme}{}", text.trim())).ok()?;
+    (matches!(url.scheme(), "http" | "https") && url.path() == "/").then_some(url)
 }
 
-impl Proxy {
-    pub(super) fn parse(text: &str) -> Option<Proxy> {
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let scheme =
-            ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
-        let (login, address) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let mut authorization = None;
-        if !login.is_empty() {
-            let (user, password) = login.split_once(':').unwrap_or((login, ""));
-            let login: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
-            let value = format!("Basic {}", BASE64_STANDARD.encode(login));
-            authorization.insert(HeaderValue::from_str(&value).ok()?).set_sensitive(true);
-        }
-        Some(Proxy { url: format!("{scheme}://{address}").parse().ok()?, authorization })
-    }
+/// Writes an entry of `NO_PROXY` as the matcher reads it, which knows neither ports nor `*.`.
+fn exclusion(entry: &str) -> String {
+    let authority = entry.parse::<Authority>();
+    let host = authority.as_ref().map_or(entry, Authority::host);
+    host.trim_start_matches("*.").trim_matches(['[', ']']).to_owned()
 }
 
 #[cfg(test)]
@@ -111,7 +78,7 @@ mod tests {
     fn chosen(variables: &[(&str, &str)], url: &str) -> Option<String> {
         let find = |name: &str| variables.iter().find(|(key, _)| *key == name);
         let proxies = Proxies::read(|name| find(name).map(|(_, value)| (*value).to_owned()));
-        proxies.of(&url.parse().expect(url))?.url.host().map(str::to_owned)
+        proxies.of(&url.parse().expect(url))?.uri().host().map(str::to_owned)
     }
 
     #[test]
@@ -127,7 +94,8 @@ mod tests {
 
     #[test]
     fn excluded_hosts_and_the_services_for_credentials_are_reached_directly() {
-        let excluded = "Example.com, .internal,10.0.0.0/8,store:9000,[::1]:80,192.0.2.1";
+        let excluded =
+            "Example.com, .internal,10.0.0.0/8,store:9000,[::1]:80,192.0.2.1 *.wild.org,fd01::2";
         let variables = [("HTTP_PROXY", "a:1"), ("no_proxy", excluded)];
         for (host, is_direct) in [
             ("example.com", true),
@@ -138,7 +106,8 @@ mod tests {
             ("192.0.2.1:9000", true),
             ("192.0.2.11", false),
             ("store:9000", true),
-            ("store:9001", false),
+            ("s3.wild.org", true),
+            ("[fd01::2]", true),
             ("[::1]", true),
             ("169.254.0.1", true),
         ] {

@@ -82,8 +82,8 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
 }
 
 fn token_flag(path: &str) -> Result<String> {
-    let file = std::fs::read(path).with_context(|| format!("read {path}"))?;
-    let text = conventions::text_file::decode(file).with_context(|| format!("read {path}"))?;
+    let text = conventions::text_file::read(path.as_ref());
+    let text = text.with_context(|| format!("read {path}"))?;
 
     ensure!(!text.trim().is_empty(), "{path} has no token");
     Ok(format!("--initial-cluster-token={}", text.trim()))

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use conventions::text_file::{self, NotText};
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use crate::error::repeated_key::RepeatedKey;
@@ -49,15 +50,10 @@ pub(crate) enum Node {
 /// Why a file is not YAML.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum YamlError {
-    #[error("line {line} is not UTF-8: save the file with that encoding")]
-    Encoding { line: usize },
+    #[error(transparent)]
+    Encoding(#[from] NotText),
     #[error("line {}, column {}: {}", .0.marker().line(), .0.marker().col() + 1, .0.info())]
     Syntax(ScanError),
-    #[error(
-        "line {first}: the quoted text that begins here ends in line {last}, before unexpected \
-         text; is a closing quote missing?"
-    )]
-    Quote { first: usize, last: usize },
     #[error("line {line}: << takes keys with values, or a list of those")]
     Merge { line: usize },
     #[error("line {line}: a key must be a name; if this is a template, fill it in")]
@@ -67,7 +63,7 @@ pub(crate) enum YamlError {
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Document, YamlError> {
-    let mut text = decode(bytes)?;
+    let mut text = text_file::decode(bytes)?.into_owned();
     let mut document = Composer::new(&text).document();
 
     for _ in 0..ADDED_SPACES_MAX {
@@ -77,49 +73,13 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Document, YamlError> {
         document = Composer::new(&text).document();
     }
 
-    document.map_err(|error| forgotten_quote(&text, &error).unwrap_or(error))
-}
-
-/// UTF-8, or UTF-16 with a byte order mark, which PowerShell writes.
-fn decode(bytes: &[u8]) -> Result<String, YamlError> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        Ok(String::from_utf16_lossy(&units))
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            str::from_utf8(rest).map(str::to_owned).map_err(|error| {
-                let line = rest[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-                YamlError::Encoding { line }
-            })
-        }
-    }
+    document
 }
 
 /// The offset at which the parser demands a space, and Go does not.
 fn missing_space(error: &YamlError) -> Option<usize> {
     let YamlError::Syntax(error) = error else { return None };
     error.marker().byte_offset().filter(|_| *error.kind() == ErrorKind::CommentNotSeparated)
-}
-
-/// A text that lacks its closing quote ends at the next quote, so the mistake may be at either end.
-/// To find its first line, the file is parsed again up to that quote, which leaves it unclosed.
-fn forgotten_quote(text: &str, error: &YamlError) -> Option<YamlError> {
-    let YamlError::Syntax(error) = error else { return None };
-    let quote = match error.kind() {
-        ErrorKind::InvalidTrailingDoubleQuotedScalar => '"',
-        ErrorKind::InvalidTrailingSingleQuotedScalar => '\'',
-        _ => return None,
-    };
-
-    let (before, _) = text.get(..error.marker().byte_offset()?)?.rsplit_once(quote)?;
-    let unclosed = Composer::new(before).parser.find_map(Result::err)?;
-
-    let first = unclosed.marker().line();
-    let last = error.marker().line();
-    (first < last).then_some(YamlError::Quote { first, last })
 }
 
 /// Builds nodes from the events of the parser, which limits their depth.

@@ -1,10 +1,10 @@
 //! Shows a page of the manual. Its HTML is left out, so that all markup comes from the templates here.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use pulldown_cmark::{Event, HeadingLevel, OffsetIter, Options, Parser, Tag};
 
 /// `url_of` returns `None` for a link that leads nowhere in the console.
-pub(crate) fn render(page: &str, url_of: &dyn Fn(&str) -> Option<String>) -> Markup {
+pub(crate) fn render(page: &str, url_of: &dyn Fn(&str) -> Option<String>) -> Html {
     let events = Parser::new_ext(page, Options::ENABLE_TABLES).into_offset_iter();
     Renderer { page, events, url_of }.children(false)
 }
@@ -35,7 +35,7 @@ struct Renderer<'a> {
 
 impl Renderer<'_> {
     /// Everything up to the end of the current element.
-    fn children(&mut self, is_table_head: bool) -> Markup {
+    fn children(&mut self, is_table_head: bool) -> Html {
         let (page, mut parts) = (self.page, Vec::new());
         while let Some((event, range)) = self.events.next() {
             parts.push(match event {
@@ -49,7 +49,7 @@ impl Renderer<'_> {
         html! { @for part in parts { (part) } }
     }
 
-    fn element(&mut self, tag: &Tag<'_>, source: &str, is_in_table_head: bool) -> Markup {
+    fn element(&mut self, tag: &Tag<'_>, source: &str, is_in_table_head: bool) -> Html {
         let inner = self.children(*tag == Tag::TableHead);
         let id = || anchor(heading_text(source));
         match tag {

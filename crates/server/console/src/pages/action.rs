@@ -2,7 +2,7 @@
 
 use api::EtcdError;
 use key_tools::store::{Selection, Store as _};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::region_member::Role;
 
@@ -148,7 +148,7 @@ impl Action {
     }
 
     /// Returns what the visitor needs to know afterwards.
-    pub(crate) async fn run(self, visit: &Visit) -> Result<Markup> {
+    pub(crate) async fn run(self, visit: &Visit) -> Result<Html> {
         let (api, caller, key) = (&visit.api, &visit.caller, visit.bytes("key"));
         match self {
             Action::Delete => {
@@ -197,7 +197,7 @@ impl Action {
     }
 
     /// The result of [`Action::run`], if `problem` only means that the change has been made.
-    pub(crate) async fn earlier_result(self, visit: &Visit, problem: &Problem) -> Option<Markup> {
+    pub(crate) async fn earlier_result(self, visit: &Visit, problem: &Problem) -> Option<Html> {
         let is_made = match self {
             // A deletion finds its earlier result itself, unless the history is compacted.
             Action::Delete => false,
@@ -326,7 +326,7 @@ pub(super) fn outdated(visit: &Visit) -> Problem {
     ))
 }
 
-async fn add(visit: &Visit) -> Result<Markup> {
+async fn add(visit: &Visit) -> Result<Html> {
     let url = visit.text("url");
     let request = pb::MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: true };
     let added = match is_standby(visit) {
@@ -339,7 +339,7 @@ async fn add(visit: &Visit) -> Result<Markup> {
 }
 
 /// The result of [`add`], if the member is there as the form asks.
-fn added_earlier(visit: &Visit, members: &Members) -> Option<Markup> {
+fn added_earlier(visit: &Visit, members: &Members) -> Option<Html> {
     let role = if is_standby(visit) { Role::Standby } else { Role::Learner };
     let all = || members.0.members.iter();
     let added = all().find(|member| {
@@ -357,7 +357,7 @@ fn peers(name: &str, urls: &[String]) -> impl Iterator<Item = String> {
 }
 
 /// `peers` has the entries of the other members.
-fn start_flags(visit: &Visit, mut peers: Vec<String>) -> Markup {
+fn start_flags(visit: &Visit, mut peers: Vec<String>) -> Html {
     let name = visit.text("name");
     let url = visit.text("url");
     peers.push(format!("{name}={url}"));

@@ -7,7 +7,7 @@ use axum::response::Response;
 use key_tools::changes::{Change, Search};
 use key_tools::readable::Readable;
 use key_tools::store::Selection;
-use maud::{Markup, html};
+use maud::{Html, html};
 use state::Revision;
 
 use super::command::Command;
@@ -73,13 +73,13 @@ pub(super) async fn readable(visit: &Visit, keys: Selection) -> Result<Readable>
     Readable::find(visit, keys, users::permissions_of_visitor(visit)).await
 }
 
-pub(super) fn narrowing_note(visit: &Visit, keys: &Readable) -> Markup {
+pub(super) fn narrowing_note(visit: &Visit, keys: &Readable) -> Html {
     html! { @if keys.is_narrowed() {
         p.muted { (visit.t("This covers only the keys that you may read.", "此处仅包含您有权读取的键。")) }
     } }
 }
 
-fn row(visit: &Visit, change: &Change) -> Markup {
+fn row(visit: &Visit, change: &Change) -> Html {
     let Change { first_revision, last_revision, puts, deletions, prefix } = change;
     let (name, before) = (escape(prefix), (first_revision - 1).to_string());
     let is_single = change.keys() == 1;
@@ -112,7 +112,7 @@ fn row(visit: &Visit, change: &Change) -> Markup {
 }
 
 /// When a revision was written, if this member knows it.
-pub(super) fn time(visit: &Visit, revision: i64) -> Markup {
+pub(super) fn time(visit: &Visit, revision: i64) -> Html {
     let time = visit.api.revision_times().of(visit.api.keyspace(), Revision(revision));
     let time = time.and_then(|time| SystemTime::now().checked_sub(time.elapsed()));
     html! { @if let Some(time) = time { time { (key_tools::time::text(time)) } } }

@@ -1,13 +1,13 @@
 //! The charts of the overview. `charts.js` draws them from the samples in `#counters`.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use prometheus::proto::MetricFamily;
 use serde_json::json;
 use telemetry::metrics::last_hour::{self, Sample};
 
 use crate::Visit;
 
-pub(super) fn show(visit: &Visit, metrics: &[MetricFamily]) -> Markup {
+pub(super) fn show(visit: &Visit, metrics: &[MetricFamily]) -> Html {
     let samples = last_hour::samples(metrics);
     let present = samples.last().expect("the last sample is that of the metrics");
     let describe = |sample: &Sample| {

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use key_tools::clients::{byte_rate, identity, range};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::metastore::v1::{
     ClientActivity, ClientLease, ClientListRequest, ClientListResponse, ClientOrder,
 };
@@ -77,7 +77,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-pub(super) fn missing_members(visit: &Visit, list: &ClientListResponse) -> Markup {
+pub(super) fn missing_members(visit: &Visit, list: &ClientListResponse) -> Html {
     html! { @for member in &list.missing {
         p.notice role="note" {
             (visit.t("The clients of this member are missing: ", "缺少此成员的客户端："))
@@ -115,7 +115,7 @@ fn headings(visit: &Visit) -> [&'static str; 10] {
     )
 }
 
-fn filter(visit: &Visit, sort: &str) -> Markup {
+fn filter(visit: &Visit, sort: &str) -> Html {
     let fields = html! {
         label.wide {
             (visit.t("Who watches or holds this key or lock?", "谁在监听或持有这个键或锁？"))
@@ -131,7 +131,7 @@ fn filter(visit: &Visit, sort: &str) -> Markup {
     layout::filter_form(visit, "clients", fields)
 }
 
-fn row(visit: &Visit, client: &ClientActivity) -> Markup {
+fn row(visit: &Visit, client: &ClientActivity) -> Html {
     html! { tr {
         td.client {
             code { (client.address) }
@@ -152,7 +152,7 @@ fn row(visit: &Visit, client: &ClientActivity) -> Markup {
     } }
 }
 
-fn details(visit: &Visit, client: &ClientActivity) -> Markup {
+fn details(visit: &Visit, client: &ClientActivity) -> Html {
     let all = client.watcher_count + client.lease_count;
     let shown = client.watchers.len().min(DETAILS_MAX) + client.leases.len().min(DETAILS_MAX);
     let more = all.saturating_sub(shown as u64);
@@ -166,7 +166,7 @@ fn details(visit: &Visit, client: &ClientActivity) -> Markup {
     } } } } }
 }
 
-fn lease(visit: &Visit, lease: &ClientLease) -> Markup {
+fn lease(visit: &Visit, lease: &ClientLease) -> Html {
     let verb = |holds_lock: Option<bool>| match holds_lock {
         Some(true) => visit.t(", holds lock ", "，持有锁 "),
         Some(false) => visit.t(", waits for lock ", "，等待锁 "),

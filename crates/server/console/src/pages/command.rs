@@ -1,6 +1,6 @@
 //! The `metastorectl` command that does the same as a page, quoted for a shell.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Visit;
 use crate::formats::escaped::{escape_except, is_hidden};
@@ -57,7 +57,7 @@ impl Command {
         is_possible.then(|| words.join(" ") + self.redirection)
     }
 
-    pub(crate) fn show(&self, visit: &Visit) -> Markup {
+    pub(crate) fn show(&self, visit: &Visit) -> Html {
         let mut program = Command::new("metastorectl");
         let Arrival { host, transport, is_proxied, is_relayed, .. } = &visit.arrival;
         if let Some(endpoint) = &self.endpoint {
@@ -79,12 +79,12 @@ impl Command {
     }
 
     /// For another program than `metastorectl`.
-    pub(crate) fn show_alone(&self, visit: &Visit) -> Markup {
+    pub(crate) fn show_alone(&self, visit: &Visit) -> Html {
         copyable(visit, self.line())
     }
 }
 
-fn copyable(visit: &Visit, line: Option<String>) -> Markup {
+fn copyable(visit: &Visit, line: Option<String>) -> Html {
     html! { @if let Some(line) = line {
         div.command {
             code { (line) }

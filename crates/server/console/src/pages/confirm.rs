@@ -4,7 +4,7 @@
 //! Back leads to the same question, and a form that is sent again gets the same result.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::action::{Action, Plan, outdated};
 use super::layout;
@@ -51,7 +51,7 @@ pub(crate) async fn submit(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-async fn run_as_asked(visit: &Visit, action: Action) -> Result<Markup> {
+async fn run_as_asked(visit: &Visit, action: Action) -> Result<Html> {
     // The cluster may have changed since the question.
     let Plan { effect, .. } = action.plan(visit).await?;
     if effect != visit.text("effect") {

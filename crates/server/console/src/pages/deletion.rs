@@ -4,7 +4,7 @@
 
 use key_tools::deletions::emptied_at;
 use key_tools::store::Selection;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -13,7 +13,7 @@ use state::outcome::{TxnOutcome, TxnResponse};
 use crate::{Problem, Result, Visit};
 
 /// Deletes the keys unless one was written after the revision `seen`. Returns links to the past.
-pub(super) async fn run(visit: &Visit, keys: &Selection, seen: i64) -> Result<Markup> {
+pub(super) async fn run(visit: &Visit, keys: &Selection, seen: i64) -> Result<Html> {
     let outcome = delete_if_unchanged(visit, keys, seen).await?;
 
     let has_deleted =
@@ -61,7 +61,7 @@ async fn delete_if_unchanged(visit: &Visit, keys: &Selection, seen: i64) -> Resu
     Ok(visit.api.txn(&visit.caller, txn).await?.outcome)
 }
 
-fn links(visit: &Visit, keys: &Selection, deleted_at: i64) -> Markup {
+fn links(visit: &Visit, keys: &Selection, deleted_at: i64) -> Html {
     let (page, parameter) = match keys {
         Selection::Key(_) => ("key", "key"),
         _ => ("keys", "prefix"),

@@ -1,6 +1,6 @@
 //! The difference between two values, line by line.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{self, count};
 use crate::Visit;
@@ -8,7 +8,7 @@ use crate::formats::difference::{Difference, Line};
 use crate::formats::secret::is_secret;
 
 /// It masks the contents of a Secret, unless the visitor has asked for them.
-pub(crate) fn show(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
+pub(crate) fn show(visit: &Visit, old: &[u8], new: &[u8]) -> Html {
     if old == new {
         return html! { p.muted { (visit.t("The value is unchanged.", "值没有变化。")) } };
     }

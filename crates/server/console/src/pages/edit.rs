@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use key_tools::deletions::emptied_at;
 use key_tools::store::Selection;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -46,7 +46,7 @@ struct Draft {
 struct Review {
     problem: Option<Problem>,
     /// Without it, the draft cannot be saved yet.
-    difference: Option<Markup>,
+    difference: Option<Html>,
 }
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
@@ -233,7 +233,7 @@ async fn check_not_deleted(visit: &Visit, key: &Bytes) -> Result<()> {
     deleted_at.map_or(Ok(()), |_| Err(Problem::refused(why)))
 }
 
-fn damage_warning(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
+fn damage_warning(visit: &Visit, old: &[u8], new: &[u8]) -> Html {
     html! { @if let Some(damage) = Damage::find(old, new) { p #damage .notice role="alert" {
         @match damage {
             Damage::Json(error) => (visit.t(

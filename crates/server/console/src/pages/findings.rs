@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use api::MemberStatus;
 use key_tools::findings::{FailedCall, Finding, Kind, Repair, Report, Survey, diagnose};
 use key_tools::metrics::Metrics;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::etcdserverpb as pb;
 use state::outcome::AlarmType;
 
@@ -17,9 +17,9 @@ use crate::Visit;
 
 /// The insides of the overview's elements of the same names.
 pub(super) struct Sections {
-    pub(super) verdict: Markup,
-    pub(super) findings: Markup,
-    pub(super) notes: Markup,
+    pub(super) verdict: Html,
+    pub(super) findings: Html,
+    pub(super) notes: Html,
 }
 
 /// `cluster` is `None` for a tenant.
@@ -118,7 +118,7 @@ fn with_gauges(visit: &Visit, mut metrics: Metrics) -> Metrics {
     metrics
 }
 
-fn list(visit: &Visit, findings: &[Finding], names: &[&str]) -> Markup {
+fn list(visit: &Visit, findings: &[Finding], names: &[&str]) -> Html {
     // Only the sentences about repairs have commands. The others may quote clients.
     let what = |it: &Finding| match it.kind {
         Kind::Repair | Kind::Note => linked(visit, &it.what, names),
@@ -134,7 +134,7 @@ fn list(visit: &Visit, findings: &[Finding], names: &[&str]) -> Markup {
     } } } }
 }
 
-fn verdict(visit: &Visit, findings: &[Finding], members: Option<&Members>) -> Markup {
+fn verdict(visit: &Visit, findings: &[Finding], members: Option<&Members>) -> Html {
     let has = |kind| findings.iter().any(|it| it.kind == kind);
     let is_copy = visit.api.active_alarms().iter().any(|it| it.alarm == AlarmType::FOLLOWING);
     let spare = members.map(|members| members.spare(is_voter));

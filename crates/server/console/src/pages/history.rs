@@ -6,7 +6,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use key_tools::history::{self, revision};
 use key_tools::store::{Selection, newest_revision};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;
 
@@ -30,7 +30,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
 }
 
 /// The newest changes up to the revision in the parameter `until`.
-pub(super) async fn list(visit: &Visit, key: &Bytes) -> Result<Markup> {
+pub(super) async fn list(visit: &Visit, key: &Bytes) -> Result<Html> {
     let newest = newest_revision(visit, &Selection::Key(key.clone())).await?;
     let last = visit.number("until")?.map_or(newest, |until: i64| until.min(newest));
     // `before` is only compared with the oldest one that is shown.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use key_tools::clients::identity;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::metastore::v1::{
     ClientLease, ClientListRequest, ClientListResponse, ClientOrder,
 };
@@ -51,7 +51,7 @@ impl Holders {
         Ok(Some(Holders { list, leases, is_cut }))
     }
 
-    pub(super) fn holder(&self, visit: &Visit, id: i64) -> Markup {
+    pub(super) fn holder(&self, visit: &Visit, id: i64) -> Html {
         let held = self.leases.get(&id);
         if held.is_none() && self.is_cut {
             return html! { span.muted { (visit.t("not looked up", "未查询")) } };
@@ -73,7 +73,7 @@ impl Holders {
     }
 
     /// A badge, if the key belongs to a lock.
-    pub(super) fn lock(&self, visit: &Visit, id: i64, key: &Bytes) -> Markup {
+    pub(super) fn lock(&self, visit: &Visit, id: i64, key: &Bytes) -> Html {
         let mut keys = self.leases.get(&id).into_iter().flat_map(|it| &it.lease.keys);
         match keys.find(|it| it.key == *key).and_then(|it| it.holds_lock) {
             Some(true) => html! { " " span.badge.accent { (visit.t("holds the lock", "持有锁")) } },
@@ -82,7 +82,7 @@ impl Holders {
         }
     }
 
-    pub(super) fn missing_members(&self, visit: &Visit) -> Markup {
+    pub(super) fn missing_members(&self, visit: &Visit) -> Html {
         clients::missing_members(visit, &self.list)
     }
 }

@@ -1,6 +1,6 @@
 //! Which cluster a page shows, and which member serves it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Visit;
 
@@ -36,7 +36,7 @@ impl Identity {
         format!("{} · {}", self.member, self.cluster_id)
     }
 
-    pub(super) fn show(&self, visit: &Visit) -> Markup {
+    pub(super) fn show(&self, visit: &Visit) -> Html {
         html! { dl #identity {
             div { dt { (visit.t("Cluster", "集群")) } dd.key { (self.cluster_id) } }
             div {

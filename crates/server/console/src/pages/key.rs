@@ -2,7 +2,7 @@
 
 use api::EtcdError;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::mvccpb::KeyValue;
 
 use super::command::Command;
@@ -66,7 +66,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, &name, content))
 }
 
-fn facts(visit: &Visit, kv: &KeyValue) -> Markup {
+fn facts(visit: &Visit, kv: &KeyValue) -> Html {
     let lease = format!("{:x}", kv.lease);
     html! { dl.facts {
         div { dt { (visit.t("Size", "大小")) } dd { (conventions::size(kv.value.len() as u64)) } }
@@ -79,7 +79,7 @@ fn facts(visit: &Visit, kv: &KeyValue) -> Markup {
     } }
 }
 
-fn value(visit: &Visit, bytes: &[u8]) -> Markup {
+fn value(visit: &Visit, bytes: &[u8]) -> Html {
     let is_secret = secret::is_secret(bytes);
     let is_masked = is_secret && !visit.shows_secrets();
     let value = if is_masked { Value::masked(bytes, b"") } else { Value::new(bytes) };
@@ -106,7 +106,7 @@ fn value(visit: &Visit, bytes: &[u8]) -> Markup {
 }
 
 /// The versions from `newest` back to the creation of the key.
-async fn history(visit: &Visit, newest: &KeyValue, is_current: bool) -> Result<Markup> {
+async fn history(visit: &Visit, newest: &KeyValue, is_current: bool) -> Result<Html> {
     let (name, mut versions, mut bytes) = (escape(&newest.key), Vec::new(), 0);
     let mut next = Some(newest.clone());
     while let Some(kv) =

@@ -3,7 +3,7 @@
 use api::EtcdError;
 use axum::response::Response;
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::command::Command;
 use super::layout::{self, count};
@@ -45,7 +45,7 @@ impl Tree<'_> {
     }
 
     /// Links to the folders above a key or a prefix, and a note if they are those of the past.
-    pub(crate) fn path(&self, key: &[u8]) -> Markup {
+    pub(crate) fn path(&self, key: &[u8]) -> Html {
         let (visit, mut ends) = (self.visit, vec![0]);
         while let Some(end) = listing::find(&key[ends[ends.len() - 1]..], &self.separator)
             && ends.len() <= CRUMBS_MAX
@@ -126,7 +126,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::with_status(status, layout::page(visit, title, content)))
 }
 
-fn search_form(tree: &Tree<'_>) -> Markup {
+fn search_form(tree: &Tree<'_>) -> Html {
     let visit = tree.visit;
     let fields = html! {
         label.wide { (visit.t("Prefix", "前缀")) input.key name="prefix" value=(visit.text("prefix")); }
@@ -141,7 +141,7 @@ fn search_form(tree: &Tree<'_>) -> Markup {
     layout::filter_form(visit, "keys", fields)
 }
 
-fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -> Markup {
+fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -> Html {
     let visit = tree.visit;
     let link = |class, page, parameter, key: &[u8]| {
         let name = key.strip_prefix(prefix).filter(|name| !name.is_empty()).unwrap_or(key);

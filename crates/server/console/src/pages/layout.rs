@@ -1,10 +1,10 @@
 //! The frame of all pages, and the parts that several of them have.
 
 use api::limits::memory_budget::MemoryReservation;
-use axum::response::{Html, IntoResponse as _, Redirect, Response};
+use axum::response::{self, IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::identity::Identity;
 use super::menu;
@@ -13,7 +13,7 @@ use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
 use crate::formats::value;
 use crate::session::visit::PROOF;
 
-pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
+pub(crate) fn page(visit: &Visit, title: &str, content: Html) -> Response {
     let sections = menu::sections(visit);
     let identity = Identity::of(visit);
 
@@ -39,7 +39,7 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
     };
     let page = page.into_string();
     match visit.caller.memory().hold(page.len() as u64) {
-        Ok(_memory) => Html(Bytes::from_owner(Charged { page, _memory })).into_response(),
+        Ok(_memory) => response::Html(Bytes::from_owner(Charged { page, _memory })).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.text()).into_response(),
     }
 }
@@ -56,7 +56,7 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-fn own_copy(visit: &Visit) -> Markup {
+fn own_copy(visit: &Visit) -> Html {
     html! { @if visit.is_own_copy() {
         @let (name, revision) = (visit.api.config().name.clone(), visit.api.header().revision);
         p.notice role="note" { (visit.t(
@@ -66,7 +66,7 @@ fn own_copy(visit: &Visit) -> Markup {
     } }
 }
 
-fn sidebar(visit: &Visit, identity: Option<&Identity>, menu: Markup) -> Markup {
+fn sidebar(visit: &Visit, identity: Option<&Identity>, menu: Html) -> Html {
     html! {
         header.side {
             a.brand href=(visit.url("", [])) { img src=(visit.url("assets/icon.svg", [])) alt="" width="26" height="26"; "MetaStore" }
@@ -102,12 +102,12 @@ pub(crate) fn redirect(url: &str) -> Response {
 }
 
 /// The hidden field that every form with the method `post` needs behind a proxy.
-pub(crate) fn proof(visit: &Visit) -> Markup {
+pub(crate) fn proof(visit: &Visit) -> Html {
     html! { @if let Some(proof) = &visit.proof { input type="hidden" name=(PROOF) value=(proof); } }
 }
 
 /// A link to the same page with the contents of its Secrets, or without them.
-pub(crate) fn secret_switch(visit: &Visit) -> Markup {
+pub(crate) fn secret_switch(visit: &Visit) -> Html {
     html! { @if visit.shows_secrets() {
         a href=(visit.link_here(&[("secrets", "")])) { (visit.t("Mask the Secret", "隐藏 Secret")) }
     } @else {
@@ -116,7 +116,7 @@ pub(crate) fn secret_switch(visit: &Visit) -> Markup {
 }
 
 /// A form whose fields become the parameters of a page.
-pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Markup) -> Markup {
+pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Html) -> Html {
     html! {
         form.fields method="get" action=(visit.url(page, [])) {
             @if visit.has("keyspace") { input type="hidden" name="keyspace" value=(visit.text("keyspace")); }
@@ -126,12 +126,7 @@ pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Markup) -> Markup {
 }
 
 /// A link to a key, or to a folder. `name` is its end, and `url` is not called if the key is too long.
-pub(crate) fn key_link(
-    class: &str,
-    key: &[u8],
-    name: &[u8],
-    url: impl FnOnce() -> String,
-) -> Markup {
+pub(crate) fn key_link(class: &str, key: &[u8], name: &[u8], url: impl FnOnce() -> String) -> Html {
     html! { @if key.len() > LINKED_KEY_BYTES_MAX {
         span class={ "key " (class) } { (value::preview(name)) }
     } @else {
@@ -140,12 +135,12 @@ pub(crate) fn key_link(
 }
 
 /// Says that there is nothing to show, and how to change that.
-pub(crate) fn empty(text: &str) -> Markup {
+pub(crate) fn empty(text: &str) -> Html {
     html! { p.empty { (with_code(text)) } }
 }
 
 /// Shows the parts between backticks as code. The text must not quote users.
-pub(crate) fn with_code(text: &str) -> Markup {
+pub(crate) fn with_code(text: &str) -> Html {
     html! { @for (index, part) in text.split('`').enumerate() {
         @if index % 2 == 1 { code { (part) } } @else { (part) }
     } }
@@ -162,7 +157,7 @@ pub(crate) fn count(number: impl ToString) -> String {
 }
 
 /// Bytes against a quota, which is 0 if there is none.
-pub(crate) fn usage(visit: &Visit, bytes: u64, quota_bytes: u64) -> Markup {
+pub(crate) fn usage(visit: &Visit, bytes: u64, quota_bytes: u64) -> Html {
     html! {
         (conventions::size(bytes))
         @if quota_bytes > 0 {

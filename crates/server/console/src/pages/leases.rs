@@ -3,7 +3,7 @@
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::etcdserverpb as pb;
 use replication::messages::LeaseInfo;
 
@@ -29,11 +29,11 @@ struct Row {
 }
 
 /// `console.js` counts it down.
-fn countdown(seconds: i64) -> Markup {
+fn countdown(seconds: i64) -> Html {
     html! { span data-seconds=(seconds) { (seconds) " s" } }
 }
 
-fn next_page(visit: &Visit, skipped: usize, total: usize) -> Markup {
+fn next_page(visit: &Visit, skipped: usize, total: usize) -> Html {
     html! { @if skipped < total {
         p { a.button href=(visit.link_here(&[("skip", &skipped.to_string())])) { (visit.t("Next page", "下一页")) } }
     } }
@@ -89,7 +89,7 @@ impl Row {
         }))
     }
 
-    fn show(&self, visit: &Visit, holders: Option<&Holders>) -> Markup {
+    fn show(&self, visit: &Visit, holders: Option<&Holders>) -> Html {
         let name = format!("{:x}", self.id);
         let link = visit.link("lease", &[("id", &name)]);
         let more = self.key_count - self.lease.keys.len();
@@ -108,7 +108,7 @@ impl Row {
     }
 }
 
-fn key_of_lease(visit: &Visit, holders: Option<&Holders>, id: i64, key: &Bytes) -> Markup {
+fn key_of_lease(visit: &Visit, holders: Option<&Holders>, id: i64, key: &Bytes) -> Html {
     html! {
         (layout::key_link("file", key, key, || visit.link("key", &[("key", &escape(key))])))
         @if let Some(holders) = holders { (holders.lock(visit, id, key)) }

@@ -2,7 +2,7 @@
 //! need no network.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use url::Url;
 
 use super::layout;
@@ -51,7 +51,7 @@ pub(crate) fn page(visit: &Visit) -> Result<Response> {
 }
 
 /// A sentence of ours, with its commands as code and its paths as links. See [`sentence::spans`] for `names`.
-pub(crate) fn linked(visit: &Visit, text: &str, names: &[&str]) -> Markup {
+pub(crate) fn linked(visit: &Visit, text: &str, names: &[&str]) -> Html {
     let show = |span: Span<'_>| match span {
         Span::Code(code) => html! { code { (code) } },
         Span::Link { text, target } => match Target::resolve("", target) {

@@ -2,7 +2,7 @@
 
 use conventions::size;
 use key_tools::reports;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{
@@ -75,8 +75,8 @@ impl Members {
         &self,
         visit: &Visit,
         heading: Option<&str>,
-        actions: impl Fn(&RegionMember) -> Markup,
-    ) -> Markup {
+        actions: impl Fn(&RegionMember) -> Html,
+    ) -> Html {
         let has_regions = self.0.members.iter().any(|member| !member.region.is_empty());
         let own = visit.api.header().member_id;
         let has_quorum = self.has_quorum() && !visit.is_own_copy();
@@ -143,7 +143,7 @@ impl<'a> State<'a> {
         }
     }
 
-    fn show(self, visit: &Visit) -> Markup {
+    fn show(self, visit: &Visit) -> Html {
         match self {
             State::Silent => html! { span.dot.bad { (visit.t("does not respond", "无响应")) } },
             State::CatchingUp(it) => catch_up(visit, it),
@@ -166,7 +166,7 @@ impl<'a> State<'a> {
     }
 }
 
-fn catch_up(visit: &Visit, catch_up: &CatchUp) -> Markup {
+fn catch_up(visit: &Visit, catch_up: &CatchUp) -> Html {
     let phase = match catch_up.phase() {
         Phase::Receiving => visit.t("receives a snapshot", "正在接收快照"),
         Phase::Installing => visit.t("installs a snapshot", "正在安装快照"),

@@ -1,7 +1,7 @@
 //! The pages that a visitor can use at this moment. The menu grants nothing: each page has the
 //! rights checked by its own calls.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Visit;
 
@@ -49,7 +49,7 @@ pub(super) fn sections(visit: &Visit) -> Vec<&'static Section> {
     SECTIONS.iter().filter(is_usable).collect()
 }
 
-pub(super) fn links(visit: &Visit, sections: &[&Section]) -> Markup {
+pub(super) fn links(visit: &Visit, sections: &[&Section]) -> Html {
     let page = visit.page.as_str();
     html! { nav #menu data-live aria-label=(visit.t("Pages", "页面")) { @for section in sections {
         @let is_current = section.page == page || section.others.contains(&page);
@@ -61,7 +61,7 @@ pub(super) fn links(visit: &Visit, sections: &[&Section]) -> Markup {
     } } }
 }
 
-pub(super) fn shortcuts(visit: &Visit, sections: &[&Section]) -> Markup {
+pub(super) fn shortcuts(visit: &Visit, sections: &[&Section]) -> Html {
     html! {
         dl #shortcuts .card popover {
             dt { kbd { "/" } } dd { (visit.t("Search", "搜索")) }

@@ -1,7 +1,7 @@
 //! Changes of the members, compaction and snapshots. Each change leads to [`confirm`](super::confirm) first.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::metastore::v1::RegionMember;
 
 use super::command::Command;
@@ -43,7 +43,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-fn member_sections(visit: &Visit, members: &Members) -> Markup {
+fn member_sections(visit: &Visit, members: &Members) -> Html {
     let actions = |member: &RegionMember| {
         let id = format!("{:x}", member.id);
         let link = |action| visit.link("confirm", &[("action", action), ("id", &id)]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::MemberStatus;
 use axum::response::Response;
 use key_tools::metrics::Metrics;
-use maud::{Markup, html};
+use maud::{Html, html};
 use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
 use telemetry::metrics::METRICS;
@@ -59,7 +59,7 @@ fn parse(metrics: &[MetricFamily]) -> Metrics {
     Metrics::parse(&TextEncoder::new().encode_to_string(metrics).unwrap_or_default())
 }
 
-fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
+fn figures(visit: &Visit, status: &MemberStatus) -> Html {
     let quota = u64::try_from(visit.api.quota_status()).unwrap_or(0);
     let gauges =
         if visit.api.keyspace().is_default() { visit.cluster.gauges() } else { Vec::new() };
@@ -76,13 +76,13 @@ fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
 }
 
 /// What stands in place of a table that shows keys.
-fn nothing_or_hidden(visit: &Visit, nothing: &str) -> Markup {
+fn nothing_or_hidden(visit: &Visit, nothing: &str) -> Html {
     let hidden =
         visit.t("Only users who may read all keys see this.", "只有可读取所有键的用户才能查看。");
     layout::empty(if visit.api.may_read_all(&visit.caller) { nothing } else { hidden })
 }
 
-fn prefixes(visit: &Visit) -> Markup {
+fn prefixes(visit: &Visit) -> Html {
     let prefixes = visit.cluster.prefixes(&visit.api, &visit.caller);
     let most = prefixes.iter().map(|it| it.requests).max();
     let rows = html! { @for counted in prefixes.iter().take(PREFIXES_SHOWN) { tr {
@@ -100,7 +100,7 @@ fn prefixes(visit: &Visit) -> Markup {
     }
 }
 
-fn slow_calls(visit: &Visit) -> Markup {
+fn slow_calls(visit: &Visit) -> Html {
     let calls = visit.api.slow_calls(&visit.caller);
     let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
     let rows = html! { @for call in calls.iter().take(SLOW_CALLS_SHOWN) { tr {

@@ -13,7 +13,7 @@ use key_tools::restore::{self, Counts, Kind, Restore, Step};
 use key_tools::store::{Selection, Store as _, newest_revision};
 use key_tools::undo::{self, Revisions, Undo};
 use key_tools::writes::{Order, Outcome, Rejection};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::command::Command;
 use super::layout::{self, count};
@@ -135,7 +135,7 @@ impl Request {
         }
     }
 
-    fn heading(&self, visit: &Visit) -> Markup {
+    fn heading(&self, visit: &Visit) -> Html {
         if let Some(revisions) = self.undone {
             return html! { h1 { (visit.t("Undo the change ", "撤销变更 ")) (revisions.to_string()) } };
         }
@@ -197,7 +197,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             }
         }
     }
-    let listed: Vec<Markup> = excerpt.lines().into_iter().cloned().collect();
+    let listed: Vec<Html> = excerpt.lines().into_iter().cloned().collect();
     let (title, revision) = (request.title(visit), request.revision.to_string());
     let content = html! {
         (request.heading(visit))
@@ -224,7 +224,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-fn summary(visit: &Visit, request: &Request, counts: Counts) -> Markup {
+fn summary(visit: &Visit, request: &Request, counts: Counts) -> Html {
     let [created, changed, deleted] = [counts.created, counts.changed, counts.deleted].map(count);
     let (revision, lost) = (request.revision, counts.changed + counts.deleted);
     let goal = match request.undone {
@@ -268,7 +268,7 @@ fn summary(visit: &Visit, request: &Request, counts: Counts) -> Markup {
     }
 }
 
-fn row(visit: &Visit, step: &Step) -> Markup {
+fn row(visit: &Visit, step: &Step) -> Html {
     let (class, text) = match step.kind {
         Kind::Create => ("badge good", visit.t("create", "新建")),
         Kind::Change => ("badge accent", visit.t("change", "修改")),
@@ -280,7 +280,7 @@ fn row(visit: &Visit, step: &Step) -> Markup {
     html! { tr { td { span class=(class) { (text) } } td { (key_link(visit, &step.key)) } } }
 }
 
-fn key_link(visit: &Visit, key: &Bytes) -> Markup {
+fn key_link(visit: &Visit, key: &Bytes) -> Html {
     layout::key_link("", key, key, || visit.link("history", &[("key", &escape(key))]))
 }
 
@@ -335,7 +335,7 @@ pub(crate) async fn submit(visit: &Visit) -> Result<Response> {
     Ok(layout::with_status(status, layout::page(visit, request.title(visit), content)))
 }
 
-fn rejected_row(visit: &Visit, key: &Bytes, why: Rejection) -> Markup {
+fn rejected_row(visit: &Visit, key: &Bytes, why: Rejection) -> Html {
     html! { tr { td { (key_link(visit, key)) } td { (match why {
         Rejection::Guard => visit.t("It was changed after the preview.", "预览之后它已被修改。"),
         Rejection::LeaseEnded => visit.t("Its lease has ended after the preview.", "预览之后它的租约已结束。"),

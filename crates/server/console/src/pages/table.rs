@@ -3,16 +3,16 @@
 //! A heading with `#` in front is that of numbers. One with `!` is that of buttons, and does not
 //! sort. A cell sorts by its attribute `data-value` if it has one, and otherwise by its text.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Visit;
 
-pub(super) fn whole(headings: &[&str], rows: Markup) -> Markup {
+pub(super) fn whole(headings: &[&str], rows: Html) -> Html {
     table(headings, rows, None)
 }
 
 /// A page of a list. If the list `has_other_rows`, the table says that it does not sort them.
-pub(super) fn page(visit: &Visit, headings: &[&str], rows: Markup, has_other_rows: bool) -> Markup {
+pub(super) fn page(visit: &Visit, headings: &[&str], rows: Html, has_other_rows: bool) -> Html {
     let note = visit.t(
         "Only the rows on this page are sorted. The list has more.",
         "仅对本页的行排序。列表中还有其他行。",
@@ -20,7 +20,7 @@ pub(super) fn page(visit: &Visit, headings: &[&str], rows: Markup, has_other_row
     table(headings, rows, has_other_rows.then_some(note))
 }
 
-fn table(headings: &[&str], rows: Markup, sort_note: Option<&str>) -> Markup {
+fn table(headings: &[&str], rows: Html, sort_note: Option<&str>) -> Html {
     html! { div.scroll tabindex="0" { table {
         thead {
             tr { @for heading in headings {

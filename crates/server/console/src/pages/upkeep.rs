@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::metastore::v1::{MemberUpkeep, RegionMember};
 
 use super::layout::count;
@@ -12,7 +12,7 @@ use crate::Visit;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 
-pub(crate) fn cards(visit: &Visit, members: &Members) -> Markup {
+pub(crate) fn cards(visit: &Visit, members: &Members) -> Html {
     let members = &members.0.members;
     let now_seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     html! {
@@ -35,13 +35,9 @@ pub(crate) fn cards(visit: &Visit, members: &Members) -> Markup {
 }
 
 /// One paragraph for all members of which `show` says the same.
-fn grouped(
-    visit: &Visit,
-    members: &[RegionMember],
-    show: impl Fn(&MemberUpkeep) -> Markup,
-) -> Markup {
+fn grouped(visit: &Visit, members: &[RegionMember], show: impl Fn(&MemberUpkeep) -> Html) -> Html {
     struct Group {
-        shown: Markup,
+        shown: Html,
         names: Vec<String>,
     }
     let mut groups: Vec<Group> = Vec::new();
@@ -55,7 +51,9 @@ fn grouped(
                 html! { (visit.t("unknown: an older release, or still starting", "未知：版本较旧或仍在启动")) }
             }
         };
-        match groups.iter_mut().find(|group| group.shown.0 == shown.0) {
+
+        let text = shown.clone().into_string();
+        match groups.iter_mut().find(|group| group.shown.clone().into_string() == text) {
             Some(group) => group.names.push(name(member)),
             None => groups.push(Group { shown, names: vec![name(member)] }),
         }
@@ -67,7 +65,7 @@ fn upkeep(member: &RegionMember) -> Option<&MemberUpkeep> {
     member.progress.as_ref()?.upkeep.as_ref()
 }
 
-fn certificate(visit: &Visit, upkeep: &MemberUpkeep, now_seconds: u64) -> Markup {
+fn certificate(visit: &Visit, upkeep: &MemberUpkeep, now_seconds: u64) -> Html {
     let Some(end_seconds) = upkeep.certificate_expiry_seconds else {
         return html! { (visit.t("no TLS", "未使用 TLS")) };
     };
@@ -114,7 +112,7 @@ impl Backups {
         scheduled.unwrap_or(if has_no_store { Backups::NotScheduled } else { Backups::Unknown })
     }
 
-    fn show(self, visit: &Visit) -> Markup {
+    fn show(self, visit: &Visit) -> Html {
         match self {
             Backups::NotScheduled => {
                 html! { span.dot.warn { (visit.t("not scheduled", "未配置定时备份")) } }

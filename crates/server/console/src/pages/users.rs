@@ -4,7 +4,7 @@ use axum::response::Response;
 use conventions::prefix_end;
 use key_tools::store::Selection;
 use key_tools::who_can::{Roles, allowing};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
@@ -73,7 +73,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(layout::page(visit, title, content))
 }
 
-fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
+fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Html {
     let key = visit.bytes("key");
     let keys = Selection::Key(key.clone());
     let through = |own, access| allowing(roles, own, access, &keys);
@@ -105,7 +105,7 @@ fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
 }
 
 /// A prefix links to `prefix_page`.
-fn permission_list(visit: &Visit, permissions: &[Permission], prefix_page: &str) -> Markup {
+fn permission_list(visit: &Visit, permissions: &[Permission], prefix_page: &str) -> Html {
     html! { ul.plain { @for Permission { perm_type, key, range_end } in permissions { li {
         span.badge { (match Type::try_from(*perm_type) {
             Ok(Type::Read) => visit.t("read", "读"),
@@ -127,7 +127,7 @@ fn permission_list(visit: &Visit, permissions: &[Permission], prefix_page: &str)
 }
 
 /// Links to the keys that the visitor may use.
-pub(crate) async fn own_permissions(visit: &Visit, prefix_page: &str) -> Markup {
+pub(crate) async fn own_permissions(visit: &Visit, prefix_page: &str) -> Html {
     let permissions = permissions_of_visitor(visit).await;
     html! { section.card {
         h2 { (visit.t("Your permissions", "您的权限")) }

@@ -8,10 +8,8 @@ use http::{HeaderMap, HeaderValue, header};
 const RANDOM_BYTES: usize = 24;
 
 pub(crate) fn find<'a>(request: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let lines = request.get_all(header::COOKIE).into_iter();
-    let mut cookies = lines.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(';'));
-    cookies
-        .find_map(|it| it.trim().strip_prefix(COOKIE_PREFIX)?.strip_prefix(name)?.strip_prefix('='))
+    let is_named = |full_name: &str| full_name.strip_prefix(COOKIE_PREFIX) == Some(name);
+    conventions::cookies(request).find_map(|(name, value)| is_named(name).then_some(value))
 }
 
 /// Without `seconds`, the cookie ends with the browser. `Lax` lets a shared link open with the session.

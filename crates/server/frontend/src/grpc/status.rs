@@ -3,10 +3,9 @@
 //! The gRPC library escapes more of the text, spaces for example. Erlang's client compares the
 //! header with etcd's texts, and does not decode it.
 
-use std::fmt::Write as _;
-
 use api::header_names;
 use http::{HeaderMap, HeaderValue, Response, header};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tonic::Status;
 
 /// A response without messages.
@@ -32,14 +31,9 @@ pub(super) fn trailers(status: &Status) -> HeaderMap {
 }
 
 fn escape(text: &str) -> HeaderValue {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if matches!(byte, b' '..=b'~') && byte != b'%' {
-            escaped.push(char::from(byte));
-        } else {
-            write!(escaped, "%{byte:02X}").expect("a string takes any text");
-        }
-    }
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+    let escaped = utf8_percent_encode(text, ESCAPED).to_string();
     HeaderValue::try_from(escaped).expect("it has only printable ASCII")
 }
 

@@ -55,7 +55,7 @@ fn read_keys(source: &KeySource) -> Result<MasterKeys> {
 fn read_file(path: &Path) -> Result<String> {
     let mut file = Vec::new();
     File::open(path)?.take(KEY_FILE_BYTES_MAX).read_to_end(&mut file)?;
-    Ok(text_file::decode(file)?)
+    Ok(text_file::decode(&file)?.into_owned())
 }
 
 fn run(command: &KeyCommand) -> Result<String> {
@@ -73,7 +73,7 @@ fn run(command: &KeyCommand) -> Result<String> {
     };
     let output = output?;
     ensure!(output.status.success(), "the command has failed: {}", output.status);
-    text_file::decode(output.stdout).context("the output is not text")
+    Ok(text_file::decode(&output.stdout).context("the output is not text")?.into_owned())
 }
 
 /// Reads the keys again from time to time, and replaces the key in use when there is a new one.

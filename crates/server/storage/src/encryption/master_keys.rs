@@ -48,7 +48,7 @@ impl MasterKeys {
     pub fn parse(text: &str) -> Result<MasterKeys, MasterKeysError> {
         let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
         let keys = lines.map(|(at, line)| {
-            let key = from_hex(line.trim()).and_then(|key| key.try_into().ok());
+            let key = hex::decode(line.trim()).ok().and_then(|key| key.try_into().ok());
             key.ok_or(MasterKeysError::Line { line: at + 1 })
         });
         let keys: Vec<_> = keys.collect::<Result<_, _>>()?;
@@ -80,7 +80,7 @@ impl MasterKeys {
             master
                 .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), place, &mut wrapped)
                 .expect("a key is short");
-            Ok(to_hex(&nonce) + &to_hex(&wrapped))
+            Ok(hex::encode(nonce) + &hex::encode(wrapped))
         };
         data_keys.iter().enumerate().map(wrap).collect()
     }
@@ -99,7 +99,7 @@ impl MasterKeys {
 }
 
 fn unwrap(master: &LessSafeKey, place: Vec<u8>, text: &str) -> Option<DataKey> {
-    let mut bytes = from_hex(text)?;
+    let mut bytes = hex::decode(text).ok()?;
     let (nonce, wrapped) = bytes.split_first_chunk_mut::<NONCE_BYTES>()?;
     let nonce = Nonce::assume_unique_for_key(*nonce);
     let key = master.open_in_place(nonce, Aad::from(place), wrapped).ok()?;
@@ -112,17 +112,6 @@ fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {
 
 fn place(owner: &[u8], at: usize) -> Vec<u8> {
     [owner, &(at as u64).to_be_bytes()].concat()
-}
-
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> =
-        text.chars().map(|digit| digit.to_digit(16).and_then(|d| u8::try_from(d).ok())).collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    Some(digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 impl fmt::Debug for MasterKeys {

@@ -8,8 +8,8 @@
 //! named it by an index, until its directory is deleted.
 
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
 
+use chrono::DateTime;
 use prost::Message;
 use serde::Deserialize;
 
@@ -175,16 +175,9 @@ impl Store {
     }
 }
 
-/// Nanoseconds since 1970. Go writes the local time with its offset, and the year 1 for no time.
+/// Nanoseconds since 1970. Go writes the year 1 for no time, which is out of their range.
 fn parse_time(text: &str) -> Option<i64> {
-    let text = text.replace('Z', "+00:00");
-    let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
-    // The sign also applies to the minutes.
-    let hhmm = i64::from(offset.replace(':', "").parse::<i16>().ok()?);
-    let local = humantime::parse_rfc3339_weak(local).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    i64::try_from(local.as_nanos())
-        .ok()?
-        .checked_sub((hhmm / 100 * 60 + hhmm % 100) * 60_000_000_000)
+    DateTime::parse_from_rfc3339(text).ok()?.timestamp_nanos_opt()
 }
 
 #[cfg(test)]

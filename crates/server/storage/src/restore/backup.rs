@@ -18,7 +18,7 @@ use super::Progress;
 use super::backup_file::BackupFile;
 use super::checkpoint::{CheckpointFile, CheckpointFileError};
 use crate::archive::{BackupName, KeyError};
-use crate::encryption::{MasterKeys, to_hex};
+use crate::encryption::MasterKeys;
 use crate::etcd::{EtcdDatabase, EtcdError};
 
 /// The first bytes of a checkpoint.
@@ -178,6 +178,6 @@ fn check_digest(
         |done_bytes| report(Progress { step: "check", done_bytes, total_bytes: size_bytes });
     let mismatch = find_mismatch(file.read().map_err(io)?, size_bytes, report_checked);
     let Some(Mismatch { expected, found }) = mismatch.map_err(io)? else { return Ok(()) };
-    let (expected, found) = (to_hex(&expected), to_hex(&found));
+    let (expected, found) = (hex::encode(expected), hex::encode(found));
     Err(BackupError::Digest { path: path.to_path_buf(), expected, found, source: None })
 }

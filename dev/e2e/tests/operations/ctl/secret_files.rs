@@ -48,13 +48,14 @@ fn a_password_is_taken_whole_or_rejected() {
         String::from_utf8_lossy(&run(&mut command, input).expect("it starts").stderr).into_owned()
     };
     for (text, error) in [
-        (format!("\u{feff}{PHRASE}\r\n\r\n"), ""),
+        (format!("{PHRASE}\r\n\r\n"), ""),
         (format!("{PHRASE}\n{PHRASE}\n"), ""),
         (format!("{PHRASE} \n"), "spaces around the password"),
         ("first\n\nsecond".to_owned(), "several lines"),
         ("long ".repeat(15), "exceeds 72 bytes"),
     ] {
-        for input in [utf16(&text), text.into_bytes()] {
+        let marked = format!("\u{feff}{text}");
+        for input in [utf16(&marked), marked.into_bytes(), text.into_bytes()] {
             let said = passwd(metastorectl(), &input);
             assert!(said.contains(error) && said.is_empty() == error.is_empty(), "{said}");
         }
@@ -115,7 +116,10 @@ fn a_file_that_is_not_text_has_no_password() {
         let mut command = bare(metastorectl(), member.folder());
         command.env("ETCDCTL_ENDPOINTS", member.client_url()).args(line.split(' '));
         let finished = run(&mut command, b"").expect("it starts");
-        assert!(String::from_utf8_lossy(&finished.stderr).contains("not valid UTF-16"), "{line}");
+        assert!(
+            String::from_utf8_lossy(&finished.stderr).contains("save the file as UTF-8"),
+            "{line}"
+        );
     }
 }
 

@@ -65,7 +65,7 @@ impl Gate {
             response.headers_mut().insert(header::SET_COOKIE, cookie.parse().expect("ASCII"));
             return Some(response);
         }
-        if self.is_closed() || !cookies(&head.headers).any(|cookie| is(cookie, &self.cookie)) {
+        if self.is_closed() || !cookies(&head.headers).any(|cookie| is(&cookie, &self.cookie)) {
             let why = "Open the link that metastorectl console has printed. It works once: run the command again for a new one.";
             return Some(text(StatusCode::FORBIDDEN, why));
         }

@@ -173,7 +173,7 @@ impl Relay {
         // Of two cookies with one name, the console takes the first.
         let session = self.session.lock().clone();
         let own = cookies(&head.headers).filter(|cookie| cookie.starts_with(COOKIE_PREFIX));
-        let all: Vec<&str> = session.as_deref().into_iter().chain(own).collect();
+        let all: Vec<String> = session.into_iter().chain(own).collect();
         request.header(header::COOKIE, all.join("; "))
     }
 

@@ -116,8 +116,7 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
             e8455cc91f9b15bf05ec36e377fa\
             00617cce7cf5064806c467f678d3b4080d6f1cc50af26ca209417308281b68af282623eaa63e5b5c0723d8b8c37ff0777b1a20f8\
             ccb1dccc43997f1ee0e44da4a67a";
-        let byte = |at| u8::from_str_radix(&expected[at..at + 2], 16).expect("two digits");
-        let expected: Vec<u8> = (0..expected.len()).step_by(2).map(byte).collect();
+        let expected = hex::decode(expected).expect("pairs of digits");
         let accepts =
             |text: &str, bytes: &[u8]| verifying.verify_sig(text.as_bytes(), bytes).is_ok();
         assert!(accepts("sample", &expected));

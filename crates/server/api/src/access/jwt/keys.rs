@@ -64,7 +64,7 @@ impl Keys {
                 // etcd accepts only tokens that are signed with all bytes of the file.
                 let signing = Some(EncodingKey::from_secret(&secret).map_err(empty)?);
                 let mut verifying = vec![DecodingKey::from_secret(&secret).map_err(empty)?];
-                let seen = text_file::secret(secret.clone()).unwrap_or_default().into_bytes();
+                let seen = text_file::secret(&secret).unwrap_or_default().into_bytes();
                 if seen != secret {
                     verifying.extend(DecodingKey::from_secret(&seen));
                 }

@@ -223,6 +223,5 @@ impl Chain {
 
 fn hash_of(before: &str, number: u64, record: &Record) -> String {
     let record = serde_json::to_vec(record).expect("all keys are text");
-    let hash = sha256([before.as_bytes(), &number.to_le_bytes(), &record]);
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(sha256([before.as_bytes(), &number.to_le_bytes(), &record]))
 }

@@ -108,14 +108,9 @@ fn an_error_is_one_line_with_its_place() {
     let doubling = format!("k0: &k0 a\n{}", doubling.collect::<String>());
     let comments = format!("a:\n{}  - b\nc: 'd'e", "  # f\n".repeat(2000));
     for (bytes, expected) in [
-        (&b"a: b\n# caf\xe9\n"[..], "line 2 is not UTF-8"),
+        (&b"a: b\n# caf\xe9\n"[..], "line 2 is not plain text"),
         (b"a: \"b\nc: d\n", "line 1, column 4: unclosed quote"),
-        (b"a: \"b\nc: d\ne: \"f\"\n", "line 1: the quoted text that begins here ends in line 3"),
-        (
-            b"a: [\n  b\n]\nc: 'd\ne: 'f'\n",
-            "line 4: the quoted text that begins here ends in line 5",
-        ),
-        (b"a: 'b,\n  c',\n", "line 1: the quoted text that begins here ends in line 2"),
+        (b"a: \"b\nc: d\ne: \"f\"\n", "line 3, column 5: invalid trailing content"),
         (comments.as_bytes(), "line 2003, column 7: invalid trailing content"),
         (b"a: 'b\nc'\nd: 'e'f\n", "line 3, column 7: invalid trailing content"),
         (b"a: b\nc: 'd'e\n", "line 2, column 7: invalid trailing content"),

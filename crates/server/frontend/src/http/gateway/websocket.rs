@@ -111,8 +111,7 @@ fn token_in_protocols(headers: &HeaderMap) -> Option<&str> {
 }
 
 fn token_in_cookies(headers: &HeaderMap) -> Option<&str> {
-    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    cookies.flat_map(|value| value.split(';')).find_map(|one| one.trim().strip_prefix("token="))
+    conventions::cookies(headers).find_map(|(name, value)| (name == "token").then_some(value))
 }
 
 /// Makes the call with the texts of the client as its requests.

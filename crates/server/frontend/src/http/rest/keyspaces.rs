@@ -87,9 +87,10 @@ async fn settings(
     memory.charge(SETTINGS_BYTES_MAX as u64).map_err(tonic::Status::from)?;
     let body = calls.services.receive(to_bytes(request.into_body(), SETTINGS_BYTES_MAX)).await?;
     let body = body.map_err(|_| Problem::invalid("the settings are too long or incomplete"))?;
-    let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii();
+    let json = conventions::text_file::decode(&body);
+    let json = json.map_err(|error| Problem::invalid(format!("the settings: {error}")))?;
     let settings =
-        if json.is_empty() { Ok(Settings::default()) } else { serde_json::from_slice(json) };
+        if json.trim().is_empty() { Ok(Settings::default()) } else { serde_json::from_str(&json) };
     let settings = settings.map_err(|error| Problem::invalid(format!("the settings: {error}")))?;
     let names = |names| own_pb::KeyspaceNames { names };
     Ok(Some(own_pb::KeyspaceSettings {

@@ -31,7 +31,9 @@ fn uses_body(request: &Request) -> bool {
 
 /// Libraries send JSON without content when a program names no body.
 fn is_blank(body: &[u8]) -> bool {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
-    let in_braces = body.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"));
-    body == b"null" || in_braces.unwrap_or(body).trim_ascii().is_empty()
+    let Ok(body) = conventions::text_file::decode(body) else { return false };
+    let body = body.trim();
+
+    let in_braces = body.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    body == "null" || in_braces.unwrap_or(body).trim().is_empty()
 }
