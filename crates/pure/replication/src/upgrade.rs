@@ -73,13 +73,14 @@ impl Levels {
         // A consent to the bootstrap counts as a response.
         let has_consent = origin == Origin::Unanimous && self.active < AUTOMATIC_LEVEL;
         let of_silent = has_consent.then_some(AUTOMATIC_LEVEL);
+        let members = self.members.iter().map(|(id, highest)| (*id, highest.or(of_silent)));
 
-        // `None` is less than every level.
-        match self.members.values().map(|highest| highest.or(of_silent)).min().flatten() {
-            None => Step::Wait,
-            Some(lowest) if lowest < AUTOMATIC_LEVEL => Step::Wait,
-            Some(lowest) if lowest <= self.active => Step::Done,
-            Some(lowest) => Step::Raise(lowest.min(goal)),
+        match (Levels { active: self.active, members: members.collect() }).finalize() {
+            Ok(Some(raise)) if FormatLevel(raise.level) >= AUTOMATIC_LEVEL => {
+                Step::Raise(FormatLevel(raise.level).min(goal))
+            }
+            Err(NotFinalizable::Older { highest, .. }) if highest >= AUTOMATIC_LEVEL => Step::Done,
+            _ => Step::Wait,
         }
     }
 

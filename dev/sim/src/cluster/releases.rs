@@ -8,9 +8,9 @@ use prost::Message as _;
 use prost::encoding::{fixed64, uint64};
 use replication::messages::ConsensusInput;
 use replication::peer::{ForwardedCommand, ForwardedCommands, ToConsensus};
-use replication::upgrade::Levels;
+use replication::upgrade::{Levels, Origin, Step};
 use state::apply::{CommittedEntry, Payload};
-use state::command::{Command, Operation, Put, decode_batch};
+use state::command::{Command, Operation, Put, RaiseLevel, decode_batch};
 use state::{FormatLevel, KeyspaceId, MemberId};
 
 use super::member::Member;
@@ -95,14 +95,22 @@ impl Cluster {
             own.members.iter().map(|member| member.member_id()).map(|member| {
                 (member, self.report_of(id, member).map(|report| report.highest_level))
             });
-        match (Levels { active: own.active_level, members: members.collect() }).finalize() {
+        let levels = Levels { active: own.active_level, members: members.collect() };
+
+        // Up to the automatic level, the member decides without the operator.
+        let raise = match levels.next_step(Origin::Existing) {
+            Step::Raise(level) => Ok(Some(RaiseLevel { level: level.0 })),
+            Step::Wait => Err(()),
+            Step::Done => levels.finalize().map_err(drop),
+        };
+        match raise {
             Ok(Some(raise)) => {
                 self.has_finalized = true;
                 self.report.rare.add(Rare::Finalized);
                 return self.propose(id, Operation::RaiseLevel(raise), None);
             }
             Ok(None) => {}
-            Err(_) => self.report.rare.add(Rare::FinalizeRejected),
+            Err(()) => self.report.rare.add(Rare::FinalizeRejected),
         }
         Ok(())
     }
