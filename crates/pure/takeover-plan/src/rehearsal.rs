@@ -300,7 +300,10 @@ fn compare(
 /// Whether `own` may count on `other` when it fences etcd: that member has passed, reaches a majority with `own`, and their hashes
 /// do not differ.
 pub(super) fn consents(own: &Status, other: &Status) -> bool {
-    let (Some(ours), Some(theirs)) = (&own.rehearsal, &other.rehearsal) else { return true };
+    // The simulation of the election alone has no rehearsals.
+    let Some(ours) = &own.rehearsal else { return true };
+    let Some(theirs) = &other.rehearsal else { return false };
+
     let reached = own.voters().filter(|voter| theirs.reached.contains(&voter.member_id()));
     (theirs.verdict == Verdict::Passed || other.stage != Stage::Waiting)
         && theirs.reached.contains(&own.member)
@@ -450,8 +453,8 @@ mod tests {
     }
 
     #[test]
-    fn a_release_without_rehearsals_counts() {
+    fn a_member_that_shows_no_rehearsal_does_not_count() {
         let seen = Seen { swapped: vec![status(2, (2, 5), Stage::Fenced)], ..Seen::default() };
-        assert_eq!(swapped(1, -1, 10).step(seen), FENCES);
+        assert!(swapped(1, -1, 10).step(seen).starts_with("waiting for m2 to pass"));
     }
 }
