@@ -19,9 +19,19 @@ fn the_default_engine_serves_in_a_small_container() {
 #[cfg(feature = "rocksdb")]
 #[test]
 fn members_outlast_some_seeds_of_the_search() {
-    // Both engines, one and three members, restarts, backlogs and slow readers.
-    for seed in ["0", "1", "2", "101", "103", "105", "2015", "2017", "4002", "5050", "5058", "8005"]
-    {
+    outlast(&["0", "101", "2015", "5050"]);
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn members_outlast_further_seeds_of_the_search() {
+    outlast(&["1", "2", "103", "105", "2017", "4002", "5058", "8005"]);
+}
+
+/// The seeds have both engines, one and three members, restarts, backlogs and slow readers.
+#[cfg(feature = "rocksdb")]
+fn outlast(seeds: &[&str]) {
+    for seed in seeds {
         let Some(steps) = run_in_cgroups(&["memory-search", "--first-seed", seed]) else { return };
         assert!(steps.contains(" passes"), "{steps}");
     }
