@@ -82,7 +82,6 @@ impl CatchUpMeter {
 #[test]
 fn a_catch_up_ends_only_after_its_installation() {
     let meter = CatchUpMeter::default();
-    // An older release names no total.
     meter.received(70, 0);
     meter.begin_installation();
     meter.loaded(30);

@@ -253,7 +253,7 @@ impl Report {
                 Err(failure) if page == STACKS && failure.message().contains(": 404 ") => {
                     self.section(&title(page), "no stacks: the member runs without --enable-pprof");
                 }
-                // etcd and older members do not have all of them.
+                // etcd does not have all of them.
                 Err(failure) if failure.message().contains(": 404 ") => {}
                 answer => self.answer(&title(page), answer.map(|page| without_secrets(&page))),
             }

@@ -48,7 +48,7 @@ fn grouped(visit: &Visit, members: &[RegionMember], show: impl Fn(&MemberUpkeep)
                 html! { (visit.t("unknown: no response", "未知：无响应")) }
             }
             None => {
-                html! { (visit.t("unknown: an older release, or still starting", "未知：版本较旧或仍在启动")) }
+                html! { (visit.t("unknown: still starting", "未知：仍在启动")) }
             }
         };
 

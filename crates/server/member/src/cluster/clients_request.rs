@@ -83,7 +83,7 @@ pub fn send<'a>(
             timeout(patience, exchange).await.ok().context("it does not respond in time")?;
         response
             .context("it does not respond")?
-            .context("it runs etcd or an older release, which does not count its clients")
+            .context("it runs etcd, which does not count its clients")
     })
 }
 

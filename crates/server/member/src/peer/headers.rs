@@ -30,7 +30,7 @@ pub(super) const DATA_VERSIONS: &str = "x-metastore-data-versions";
 pub(super) const DIRECTORY: &str = "x-metastore-directory";
 /// The term in which the epoch of the sender has begun; absent before the first recovery.
 pub(super) const EPOCH_TERM: &str = "x-metastore-epoch-term";
-/// The length of a whole snapshot, for the display of its progress. Older releases do not send it.
+/// The length of a whole snapshot, for the display of its progress.
 pub(super) const TOTAL_BYTES: &str = "x-metastore-total-bytes";
 /// The body of a snapshot is in compressed [frames](super::frames).
 pub(super) const FRAMED: &str = "x-metastore-framed";

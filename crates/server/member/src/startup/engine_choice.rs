@@ -24,8 +24,7 @@ pub(super) fn recorded(config: &Config, stamp: &Stamp) -> Result<Engine> {
     })
 }
 
-/// The engine of a new directory. Members of earlier releases do not tell the size of their data, which is then checked as it arrives.
-/// `former` is the engine of a directory that was moved away.
+/// The engine of a new directory. `former` is the engine of a directory that was moved away.
 pub(super) fn for_new_member(
     config: &Config,
     former: Option<Engine>,

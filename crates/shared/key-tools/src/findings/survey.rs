@@ -65,7 +65,7 @@ pub struct Repair {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) id: u64,
-    /// `None` for etcd, an older release, or a member that has applied nothing yet.
+    /// `None` for etcd, or a member that has applied nothing yet.
     pub(super) first_term: Option<u64>,
 }
 

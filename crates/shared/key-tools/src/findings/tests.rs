@@ -163,7 +163,7 @@ fn a_certificate_is_reported_from_its_warning_time_on() {
     assert_eq!(states.collect::<Vec<_>>(), ["expires within 4 days", "has expired"]);
 }
 
-/// A healthy cluster of one that has none of the newer metrics, as etcd or an older release.
+/// A healthy cluster of one that has none of the newer metrics, as etcd.
 fn older_single(name: &str, cluster_id: u64) -> Report {
     let header = pb::ResponseHeader { cluster_id, member_id: cluster_id, ..Default::default() };
     let status = pb::StatusResponse { header: Some(header), leader: 1, ..Default::default() };

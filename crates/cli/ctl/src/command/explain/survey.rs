@@ -21,7 +21,7 @@ use metastore_proto::metastore::v1::{MemberSetup, RegionMember, RegionStatusResp
 
 use crate::http::{fetch_unchecked, fetch_with_login};
 
-/// etcd and older releases keep no baseline, so their counters are watched for this time.
+/// etcd keeps no baseline, so its counters are watched for this time.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn take(context: &Context, endpoints: &[String]) -> Survey {

@@ -112,7 +112,8 @@ pub(super) fn or_default<T: Default>(response: Result<T, Failure>) -> Result<T, 
     }
 }
 
-/// Whether only its alarm shows a corrupt member, as with older releases and with etcd, which reports no members.
+/// Whether only its alarm shows a corrupt member, as without a leader, and with etcd, which
+/// reports no members.
 fn needs_alarms(reported: &[RegionMember]) -> bool {
     reported.is_empty() || reported.iter().any(|it| it.is_alive.is_none())
 }
