@@ -33,10 +33,13 @@ fn a_running_etcd_is_replaced_and_comes_back() {
     let subject = tools.follower("etcd.db");
     let refused = put(&subject, "early");
     assert!(refused.contains("follows another one"), "{refused}");
-    // It may be an older release, which would take changes of clients.
-    let refused =
-        tools.etcdctl(&subject, "--user=root:pw member add other --peer-urls=http://127.0.0.1:1");
-    assert!(refused.contains("follows another one"), "{refused}");
+
+    let add = "--user=root:pw member add other --learner --peer-urls=http://127.0.0.1:1";
+    let added = tools.etcdctl(&subject, add);
+    let id = added.split_whitespace().nth(1).expect("the id of the member");
+    let removed = tools.etcdctl(&subject, &format!("--user=root:pw member remove {id}"));
+    assert!(removed.contains("removed from cluster"), "{added}{removed}");
+
     let written = cut_over(&tools, &etcd, &subject);
     assert_eq!(put(&subject, "after"), "OK\n");
     let found = tools.etcdctl(&subject, "--user=root:pw get live/ --prefix --keys-only");

@@ -87,10 +87,6 @@ impl ClusterApi {
         let id = member_id(&urls, &added_s.to_string());
         let member = Member { id: id.0, peer_urls, ..role };
         let change = keyspace.authorize(caller, MemberChange::Add(member.clone())).await?;
-        if self.default.store.is_following() {
-            // The new member may have an older release, which takes changes of clients.
-            return Err(EtcdError::Following);
-        }
         let Reply { header, outcome: members } = self.change_member(change).await?;
         Ok(Reply { header, outcome: AddedMember { member, members } })
     }

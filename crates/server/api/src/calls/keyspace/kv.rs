@@ -258,8 +258,6 @@ impl KeyspaceApi {
             return Ok(PartialReply { reply, unread });
         }
         let operation = match caller.replay_revision {
-            // Members of older releases cannot read a replay. Only a cluster that follows another one has none
-            // of them.
             Some(_) if !self.store.is_following() => return Err(EtcdError::NotFollowing),
             Some(revision) => Operation::Replay(Replay { revision, txn: Some(txn) }),
             None => Operation::Txn(txn),
