@@ -59,6 +59,8 @@ spec:
       requests:
         cpu: 100m
         memory: 100Mi
+    # As in kubeadm, this restarts a member that is not ready after about four minutes, and each restart begins a
+    # catch-up again. If yours can take longer, use /livez here.
     startupProbe:
       failureThreshold: 24
       httpGet:

@@ -218,7 +218,8 @@ mod tests {
         }
     }
 
-    /// Each line has an algorithm, the file of its key, and a token that a member of version 0.1.0 has issued for 200 years.
+    /// Each line has an algorithm, the file of its key, and a recorded token that is valid for 200
+    /// years.
     #[test]
     fn tokens_of_an_earlier_release_are_valid() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/tokens");
