@@ -1,12 +1,11 @@
 //! The gRPC services of etcd: an adapter between HTTP/2 and the [`KeyspaceApi`] or the [`ClusterApi`].
 //!
 //! ```text
-//!  HTTP/2 request ─▶ Services::call ─▶ headers ─▶ method ─▶ message ─▶ KeyspaceApi::put(caller, request)
-//!                                                                          │
-//!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀─────┘
+//!  HTTP/2 request ─▶ Services::call ─▶ headers ─▶ dispatch ─▶ message ─▶ KeyspaceApi::put(caller, request)
+//!                                                                            │
+//!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀───────┘
 //! ```
 
-use std::any::TypeId;
 use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use futures_util::poll;
 use futures_util::stream::try_unfold;
 use http::request::Parts;
 use http::{HeaderMap, Request, Response, header};
-use metastore_proto::calls::{Method, Property};
+use metastore_proto::calls::{Method, Property, Shape};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::grpc::health::v1 as health_pb;
 use prost::Message;
@@ -35,51 +34,28 @@ use tonic::Status;
 use body::{GrpcBody, frame};
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
-use messages::{MessageReader, RpcKind};
+use messages::MessageReader;
 pub use request_body::RequestBody;
 use shutdown_stream::ShutdownStream;
 use stream_end::{LeaderLoss, StreamEnd};
-
-/// A unary method that calls a method of [`KeyspaceApi`], or one of [`ClusterApi`] if its name begins with `cluster.`, and
-/// converts its reply to the response.
-macro_rules! forward {
-    ($call:ident, cluster.$method:ident(request) => $response:expr) => {
-        $call.cluster_unary(async |cluster, api, caller, request| {
-            $crate::grpc::message($response(cluster.$method(&api, &caller, request).await?))
-        })
-    };
-    ($call:ident, $method:ident(request) => $response:expr) => {
-        $call.unary(async |api, caller, request| {
-            $crate::grpc::message($response(api.$method(&caller, request).await?))
-        })
-    };
-    // All requests without fields have the encoding of `()`.
-    ($call:ident, $method:ident($($argument:literal)?) => $response:expr) => {
-        $call.unary(async |api, caller, ()| {
-            $crate::grpc::message($response(api.$method(&caller, $($argument)?).await?))
-        })
-    };
-}
 
 mod auth;
 mod batch;
 pub mod body;
 mod call_options;
 mod chunked_list;
-mod clients;
+mod dispatch;
 mod fair_stream;
 mod field_count;
 pub mod headers;
 mod health;
 mod idle_timeout;
 mod keep_alive;
-mod keyspaces;
 mod kv;
 mod lock_and_election;
 mod messages;
 mod range_stream;
 mod regions;
-mod repairs;
 mod request_body;
 mod response;
 mod shutdown_stream;
@@ -110,6 +86,7 @@ type ApiHandle = Arc<Arc<KeyspaceApi>>;
 /// One call on its way to its method.
 struct Call<'a> {
     services: &'a Services,
+    method: Method,
     /// The calls of its keyspace.
     api: ApiHandle,
     caller: Caller,
@@ -161,9 +138,10 @@ impl Services {
         receive(self.cluster.default_keyspace(), request).await
     }
 
-    /// Answers one request.
+    /// Answers one request. The `method` is `None` if the path of the request names none.
     pub fn call(
         &self,
+        method: Option<Method>,
         request: Request<RequestBody>,
         mut caller: Caller,
     ) -> impl Future<Output = Response<GrpcBody>> + use<> {
@@ -177,7 +155,6 @@ impl Services {
         let tenant = self.cluster.route_to_tenant(&mut caller);
         let api = tenant.map(|tenant| tenant.map_or_else(|| Arc::clone(&self.default), Arc::new));
         let memory = caller.memory().clone();
-        let method = Method::of_path(head.uri.path());
         let begun = match api {
             Ok(api) => self.begin(api, &head, body, caller, method),
             Err(_) => Ok(self.begin_when_known(head.clone(), body, caller, method)),
@@ -186,15 +163,13 @@ impl Services {
             Ok(answer) => answer,
             Err(status) => return Either::Left(ready(status::response(&status))),
         };
-        // A copy, because the URI keeps a whole buffer of the connection in memory.
-        let path: Box<str> = head.uri.path().into();
         // Taken first: the data that the call reads is not older.
         let data_age = self.cluster.default_keyspace().data_age_header();
         Either::Right(async move {
             let deadline = timeout.map(|timeout| Instant::now() + timeout);
             let answered = match deadline {
-                None => contain_panic(answer, &path).await,
-                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, &path)))
+                None => contain_panic(answer, method).await,
+                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, method)))
                     .await
                     .unwrap_or_else(|_| Err(EtcdError::DeadlineExceeded.into())),
             };
@@ -243,7 +218,6 @@ impl Services {
         caller: Caller,
         method: Option<Method>,
     ) -> Result<ResponseFuture, Status> {
-        let path = head.uri.path();
         let has = |property| method.is_some_and(|method| method.has(property));
         if self.cluster.default_keyspace().is_learner()
             && !has(Property::OnLearner)
@@ -252,39 +226,16 @@ impl Services {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         let needs_leader = self.check_metadata(&head.headers)?;
-        let name = path.strip_prefix('/').and_then(|name| name.rsplit_once('/'));
-        let Some((service, name)) = name else {
-            return Err(Status::unimplemented(format!("malformed method name: \"{path}\"")));
-        };
+        let reservation = caller.memory().take_with(MemoryPriority::of(method))?;
+        let method = method.ok_or_else(|| unimplemented(head.uri.path()))?;
+
         let accepts_gzip = headers::accepts_gzip(&head.headers);
         let bytes_max = self.request_bytes_max();
-        let reservation = caller.memory().take_with(MemoryPriority::of(method))?;
-        let metrics = method.map(|method| METRICS.call(method));
+        let metrics = Some(METRICS.call(method));
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation, metrics);
-        let call = Call { services: self, api, caller, messages, needs_leader };
-        match service {
-            "etcdserverpb.KV" => call.kv(name),
-            "etcdserverpb.Watch" => call.watch(name),
-            "etcdserverpb.Lease" => call.lease(name),
-            "etcdserverpb.Cluster" => call.cluster(name),
-            "etcdserverpb.Maintenance" => call.maintenance(name),
-            "etcdserverpb.Auth" => call.auth(name),
-            "grpc.health.v1.Health" => call.health(name),
-            "v3lockpb.Lock" => call.lock(name),
-            "v3electionpb.Election" => call.election(name),
-            "metastore.v1.Batch" => call.batch(name),
-            "metastore.v1.Clients" => call.clients(name),
-            "metastore.v1.Keyspaces" => call.keyspaces(name),
-            "metastore.v1.Regions" => call.regions(name),
-            "metastore.v1.Repairs" => call.repairs(name),
-            "metastore.v1.Upgrade" => call.upgrade(name),
-            _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
-        }
-        .zip(method)
-        .map(|(answer, method)| self.after_start(method, answer))
-        .ok_or_else(|| {
-            Status::unimplemented(format!("unknown method {name} for service {service}"))
-        })
+
+        let call = Call { services: self, method, api, caller, messages, needs_leader };
+        Ok(self.after_start(method, dispatch::dispatch(call)))
     }
 
     /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
@@ -330,9 +281,19 @@ async fn receive<T>(api: &KeyspaceApi, request: impl Future<Output = T>) -> Resu
 
 /// Fails a call whose handler panics, and nothing else. Nothing is left half done: calls own no state, they
 /// convert and hand over.
-async fn contain_panic(answer: ResponseFuture, path: &str) -> Result<GrpcBody, Status> {
-    let answer = supervised::contain(path, answer).await;
+async fn contain_panic(answer: ResponseFuture, method: Option<Method>) -> Result<GrpcBody, Status> {
+    let answer = supervised::contain(method.map_or("unknown method", Method::path), answer).await;
     answer.unwrap_or_else(|| Err(Status::internal("etcdserver: request handler failed")))
+}
+
+/// The status for a path that names no method, with the texts of gRPC for Go.
+fn unimplemented(path: &str) -> Status {
+    let is_known = |service| Method::ALL.iter().any(|method| method.service() == service);
+    Status::unimplemented(match path.strip_prefix('/').and_then(|name| name.rsplit_once('/')) {
+        None => format!("malformed method name: \"{path}\""),
+        Some((service, _)) if !is_known(service) => format!("unknown service {service}"),
+        Some((service, name)) => format!("unknown method {name} for service {service}"),
+    })
 }
 
 fn respond(body: GrpcBody) -> Response<GrpcBody> {
@@ -343,89 +304,6 @@ fn respond(body: GrpcBody) -> Response<GrpcBody> {
 
 fn message(message: impl Message) -> Result<GrpcBody, Status> {
     Ok(GrpcBody::message(&message))
-}
-
-/// The methods of each service. Each function returns `None` for an unknown method.
-impl Call<'_> {
-    fn watch(self, method: &str) -> Option<ResponseFuture> {
-        (method == "Watch").then(|| {
-            let end = self.end_on_drain();
-            let Call { api, caller, messages, .. } = self;
-            Box::pin(async move {
-                api.prepare_watch(&caller).await?;
-                watch::open(Arc::unwrap_or_clone(api), caller, messages, end)
-            }) as ResponseFuture
-        })
-    }
-
-    fn lease(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "LeaseGrant" => forward!(self, lease_grant(request) => response::lease_grant),
-            "LeaseRevoke" => forward!(self, lease_revoke(request) => response::only_header),
-            "LeaseKeepAlive" => self.lease_keep_alive(),
-            "LeaseTimeToLive" => {
-                self.unary(async |api, caller, request: pb::LeaseTimeToLiveRequest| {
-                    let id = request.id;
-                    let lease = api.lease_time_to_live(&caller, request).await?;
-                    message(response::lease_time_to_live(id, lease))
-                })
-            }
-            "LeaseLeases" => forward!(self, leases() => response::leases),
-            _ => return None,
-        })
-    }
-
-    fn cluster(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "MemberAdd" => forward!(self, cluster.member_add(request) => response::member_add),
-            "MemberRemove" => forward!(self, cluster.member_remove(request) => response::members),
-            "MemberUpdate" => forward!(self, cluster.member_update(request) => response::members),
-            "MemberList" => forward!(self, member_list(request) => response::members),
-            "MemberPromote" => forward!(self, cluster.member_promote(request) => response::members),
-            _ => return None,
-        })
-    }
-
-    fn maintenance(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "Alarm" => forward!(self, alarm(request) => response::alarms),
-            "Status" => self.unary(async |api, caller, _: pb::StatusRequest| {
-                let quota = api.quota_status();
-                message(response::status(api.status(&caller).await?, quota))
-            }),
-            "Defragment" => {
-                self.cluster_unary(async |cluster, api, caller, _: pb::DefragmentRequest| {
-                    cluster.defragment(&api, &caller).await?;
-                    message(pb::DefragmentResponse { header: None })
-                })
-            }
-            "Hash" => forward!(self, hash() => response::hash),
-            "HashKV" => forward!(self, hash_kv(request) => response::hash_kv),
-            "Snapshot" => self.snapshot(),
-            "MoveLeader" => self.cluster_unary(async |cluster, api, caller, request| {
-                cluster.move_leader(&api, &caller, request).await?;
-                message(pb::MoveLeaderResponse { header: None })
-            }),
-            "Downgrade" => forward!(self, cluster.downgrade(request) => response::downgrade),
-            _ => return None,
-        })
-    }
-
-    fn health(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "Check" => self.unary(async |_, _, request| message(health::check(request)?)),
-            "List" => self.unary(async |_, _, request| message(health::list(request))),
-            "Watch" => {
-                let end = self.end_on_drain();
-                self.server_stream(async move |_, _, request: health_pb::HealthCheckRequest| {
-                    let first = tokio_stream::once(Ok(frame(&health::watch(request))));
-                    let stream = first.chain(tokio_stream::pending());
-                    Ok(GrpcBody::stream(ShutdownStream::new(stream, end)))
-                })
-            }
-            _ => return None,
-        })
-    }
 }
 
 /// How the methods take their requests.
@@ -448,15 +326,15 @@ impl Call<'_> {
         H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
         let handler: UnaryHandler =
-            Box::new(|api, caller, request| match messages::decode(request, RpcKind::Unary) {
+            Box::new(|api, caller, request| match messages::decode(request, Shape::Unary) {
                 Ok(request) => Box::pin(handler(api, caller, request)),
                 Err(status) => Box::pin(ready(Err(status))),
             });
-        self.boxed_unary(TypeId::of::<M>(), handler)
+        self.boxed_unary(handler)
     }
 
-    fn boxed_unary(self, request_type: TypeId, handler: UnaryHandler) -> ResponseFuture {
-        self.single(RpcKind::Unary, request_type, |encoded, _| Ok(encoded), handler)
+    fn boxed_unary(self, handler: UnaryHandler) -> ResponseFuture {
+        self.single(|encoded, _| Ok(encoded), handler)
     }
 
     /// A unary call on the hot path. It saves an allocation, and has its own copy of `single`.
@@ -466,7 +344,7 @@ impl Call<'_> {
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
-        self.single(RpcKind::Unary, TypeId::of::<M>(), messages::decode, handler)
+        self.single(messages::decode, handler)
     }
 
     /// A unary call whose handler gets the [`ClusterApi`] as well.
@@ -486,15 +364,13 @@ impl Call<'_> {
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
-        self.single(RpcKind::ServerStream, TypeId::of::<M>(), messages::decode, handler)
+        self.single(messages::decode, handler)
     }
 
     /// Reads the one request, has it handled, and keeps its reservation until the answer has been sent.
     fn single<M, F, H>(
         self,
-        kind: RpcKind,
-        request_type: TypeId,
-        decode: impl FnOnce(Bytes, RpcKind) -> Result<M, Status> + Send + 'static,
+        decode: impl FnOnce(Bytes, Shape) -> Result<M, Status> + Send + 'static,
         handler: H,
     ) -> ResponseFuture
     where
@@ -502,12 +378,30 @@ impl Call<'_> {
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(ApiHandle, Caller, M) -> F + Send + 'static,
     {
-        let Call { api, caller, mut messages, .. } = self;
+        let Call { method, api, caller, mut messages, .. } = self;
         Box::pin(async move {
-            let request = receive_single(&api, &caller, &mut messages, kind, request_type).await?;
+            let request = receive_single(&api, &caller, &mut messages, method).await?;
             let reservation = messages.into_reservation();
-            let request = decode(request, kind)?;
+            let request = decode(request, method.shape())?;
             handler(api, caller, request).await?.hold(reservation)
+        })
+    }
+
+    fn watch(self) -> ResponseFuture {
+        let end = self.end_on_drain();
+        let Call { api, caller, messages, .. } = self;
+        Box::pin(async move {
+            api.prepare_watch(&caller).await?;
+            watch::open(Arc::unwrap_or_clone(api), caller, messages, end)
+        })
+    }
+
+    fn health_watch(self) -> ResponseFuture {
+        let end = self.end_on_drain();
+        self.server_stream(async move |_, _, request: health_pb::HealthCheckRequest| {
+            let first = tokio_stream::once(Ok(frame(&health::watch(request))));
+            let stream = first.chain(tokio_stream::pending());
+            Ok(GrpcBody::stream(ShutdownStream::new(stream, end)))
         })
     }
 
@@ -539,10 +433,9 @@ async fn receive_single(
     api: &KeyspaceApi,
     caller: &Caller,
     messages: &mut MessageReader,
-    kind: RpcKind,
-    request_type: TypeId,
+    method: Method,
 ) -> Result<Bytes, Status> {
-    let mut received = pin!(messages.only(kind));
+    let mut received = pin!(messages.only(method.shape()));
     let request = match poll!(received.as_mut()) {
         Poll::Ready(request) => request,
         Poll::Pending => receive(api, received).await?,
@@ -550,7 +443,7 @@ async fn receive_single(
     caller.notes.count_message(request.len());
 
     if request.len() > UNCOUNTED_REQUEST_BYTES
-        && field_count::exceeds(request_type, &request, api.request_fields_max(caller))
+        && field_count::exceeds(method, &request, api.request_fields_max(caller))
     {
         METRICS.refused("txn_ops");
         return Err(EtcdError::TooManyOps.into());

@@ -155,25 +155,25 @@ pub fn are_on() -> bool {
     TRACER.with(|it| it.get().is_some())
 }
 
-/// Begins the span of a call with this path, `/package.Service/Method`. `None` if it is not traced, as all requests that are not
-/// gRPC. `parent` is the trace of the client.
-pub fn begin(parent: Option<TraceContext>, path: &str, begun: Instant) -> Option<Box<CallSpan>> {
+/// Begins the span of a call. `None` if it is not traced. `parent` is the trace of the client.
+pub fn begin(
+    parent: Option<TraceContext>,
+    method: Method,
+    begun: Instant,
+) -> Option<Box<CallSpan>> {
     let is_sampled = |tracer: &&Tracer| match parent {
         Some(parent) => parent.is_sampled,
         None => fastrand::u32(..1_000_000) < tracer.rate_per_million,
     };
     let tracer = TRACER.with(|it| Some(Arc::clone(&it.get().filter(is_sampled)?.tracer)))?;
-    Method::of_path(path)?;
     let clock = Clock::new();
-    let path = path.trim_start_matches('/');
-    let (service, method) = path.split_once('/').unwrap_or((path, ""));
-    let span = SpanBuilder::from_name(path.to_owned())
+    let span = SpanBuilder::from_name(method.path().trim_start_matches('/'))
         .with_kind(SpanKind::Server)
         .with_start_time(clock.system_time(begun))
         .with_attributes([
             KeyValue::new("rpc.system", "grpc"),
-            KeyValue::new("rpc.service", service.to_owned()),
-            KeyValue::new("rpc.method", method.to_owned()),
+            KeyValue::new("rpc.service", method.service()),
+            KeyValue::new("rpc.method", method.name()),
         ]);
     let parent = parent.map(|TraceContext { trace_id, parent_id, .. }| {
         SpanId { trace_id, span_id: parent_id }.context()

@@ -7,20 +7,15 @@ use super::response::{self, header};
 use super::{Call, ResponseFuture, chunked_list};
 
 impl Call<'_> {
-    pub(super) fn batch(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "BatchPut" => forward!(self, batch_put(request) => changed),
-            "BatchDelete" => forward!(self, batch_delete(request) => changed),
-            "BatchGet" => self.unary(async |api, caller, request| {
-                let PartialReply { reply, unread } = api.batch_get(&caller, request).await?;
-                chunked_list::body(&api, &caller, response::range(reply), unread).await
-            }),
-            _ => return None,
+    pub(super) fn batch_get(self) -> ResponseFuture {
+        self.unary(async |api, caller, request| {
+            let PartialReply { reply, unread } = api.batch_get(&caller, request).await?;
+            chunked_list::body(&api, &caller, response::range(reply), unread).await
         })
     }
 }
 
-fn changed(reply: Reply<BatchOutcome>) -> batch_pb::BatchResponse {
+pub(super) fn changed(reply: Reply<BatchOutcome>) -> batch_pb::BatchResponse {
     let Reply { header: of, outcome: BatchOutcome { changed, results } } = reply;
     let result = |result: Result<i64, EtcdError>| match result {
         Ok(revision) => batch_pb::BatchResult { revision, ..batch_pb::BatchResult::default() },

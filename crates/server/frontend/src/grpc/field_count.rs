@@ -3,10 +3,7 @@
 //! An empty operation of a transaction is two bytes of a message, and more than a hundred in memory. So the limit on the size of a
 //! message does not limit the memory and the time to decode it.
 
-use std::any::TypeId;
-
-use metastore_proto::etcdserverpb::TxnRequest;
-use metastore_proto::metastore::v1::KeyspaceRestorePartRequest;
+use metastore_proto::calls::Method;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 /// The fields of `TxnRequest` with operations, and the field of an operation that is a transaction.
@@ -17,9 +14,9 @@ const NESTED_TXN: u32 = 4;
 const RESTORE_FIELDS_MAX: usize = 4096;
 
 /// Whether a message has more than `fields_max` fields, including those of nested transactions.
-pub(super) fn exceeds(message_type: TypeId, message: &[u8], fields_max: usize) -> bool {
-    let is_txn = message_type == TypeId::of::<TxnRequest>();
-    let is_restore = message_type == TypeId::of::<KeyspaceRestorePartRequest>();
+pub(super) fn exceeds(method: Method, message: &[u8], fields_max: usize) -> bool {
+    let is_txn = method == Method::Txn;
+    let is_restore = method == Method::KeyspaceRestorePart;
     let fields_max = if is_restore { RESTORE_FIELDS_MAX } else { fields_max };
     let (mut messages, mut count) = (vec![message], 0);
     while let Some(message) = messages.pop() {
@@ -60,7 +57,6 @@ fn fields(mut message: &[u8]) -> impl Iterator<Item = Field<'_>> {
 #[test]
 fn operations_are_counted_on_all_levels_and_values_are_not() {
     let nested = [&b"\x12\x16\x22\x14"[..], &b"\x12\0".repeat(10)].concat();
-    let txn = TypeId::of::<TxnRequest>();
-    assert!(exceeds(txn, &nested, 10) && !exceeds(txn, &nested, 11));
-    assert!(!exceeds(TypeId::of::<metastore_proto::etcdserverpb::PutRequest>(), &nested, 1));
+    assert!(exceeds(Method::Txn, &nested, 10) && !exceeds(Method::Txn, &nested, 11));
+    assert!(!exceeds(Method::Put, &nested, 1));
 }

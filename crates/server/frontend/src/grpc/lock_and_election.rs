@@ -16,51 +16,58 @@ use super::stream_end::StreamEnd;
 use super::{Call, ResponseFuture, message};
 
 impl Call<'_> {
-    pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
+    pub(super) fn lock(self) -> ResponseFuture {
         let closed = self.end_on_close();
-        Some(match method {
-            "Lock" => self.unary(async move |api, caller, request| {
-                let Reply { header: of, outcome: key } =
-                    wait(Arc::unwrap_or_clone(api).lock(caller, request), closed).await?;
-                message(lock_pb::LockResponse { header: header(of), key })
-            }),
-            "Unlock" => self.unary(async |api, caller, request| {
-                message(only_header(api.unlock(&caller, request).await.map_err(status)?))
-            }),
-            _ => return None,
+        self.unary(async move |api, caller, request| {
+            let Reply { header: of, outcome: key } =
+                wait(Arc::unwrap_or_clone(api).lock(caller, request), closed).await?;
+            message(lock_pb::LockResponse { header: header(of), key })
         })
     }
 
-    pub(super) fn election(self, method: &str) -> Option<ResponseFuture> {
+    pub(super) fn unlock(self) -> ResponseFuture {
+        self.unary(async |api, caller, request| {
+            message(only_header(api.unlock(&caller, request).await.map_err(status)?))
+        })
+    }
+
+    pub(super) fn campaign(self) -> ResponseFuture {
         let closed = self.end_on_close();
-        Some(match method {
-            "Campaign" => self.unary(async move |api, caller, request| {
-                let Reply { header: of, outcome } =
-                    wait(Arc::unwrap_or_clone(api).campaign(caller, request), closed).await?;
-                message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
-            }),
-            "Proclaim" => self.unary(async |api, caller, request| {
-                message(only_header(api.proclaim(&caller, request).await.map_err(status)?))
-            }),
-            "Leader" => self.unary(async |api, caller, request: election_pb::LeaderRequest| {
-                message(leader(api.leader(&caller, &request).await.map_err(status)?))
-            }),
-            "Resign" => self.unary(async |api, caller, request| {
-                message(only_header(api.resign(&caller, request).await.map_err(status)?))
-            }),
-            "Observe" => {
-                let end = self.end_on_drain();
-                self.server_stream(async move |api, caller, request| {
-                    let observer =
-                        Arc::unwrap_or_clone(api).observe(caller, request).await.map_err(status)?;
-                    let leaders = try_unfold(observer, async |mut observer| {
-                        let next = observer.next().await.map_err(status)?;
-                        Ok::<_, Status>(Some((frame(&leader(next)), observer)))
-                    });
-                    Ok(GrpcBody::stream(ShutdownStream::new(Box::pin(leaders), end)))
-                })
-            }
-            _ => return None,
+        self.unary(async move |api, caller, request| {
+            let Reply { header: of, outcome } =
+                wait(Arc::unwrap_or_clone(api).campaign(caller, request), closed).await?;
+            message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
+        })
+    }
+
+    pub(super) fn proclaim(self) -> ResponseFuture {
+        self.unary(async |api, caller, request| {
+            message(only_header(api.proclaim(&caller, request).await.map_err(status)?))
+        })
+    }
+
+    pub(super) fn leader(self) -> ResponseFuture {
+        self.unary(async |api, caller, request: election_pb::LeaderRequest| {
+            message(leader(api.leader(&caller, &request).await.map_err(status)?))
+        })
+    }
+
+    pub(super) fn resign(self) -> ResponseFuture {
+        self.unary(async |api, caller, request| {
+            message(only_header(api.resign(&caller, request).await.map_err(status)?))
+        })
+    }
+
+    pub(super) fn observe(self) -> ResponseFuture {
+        let end = self.end_on_drain();
+        self.server_stream(async move |api, caller, request| {
+            let observer =
+                Arc::unwrap_or_clone(api).observe(caller, request).await.map_err(status)?;
+            let leaders = try_unfold(observer, async |mut observer| {
+                let next = observer.next().await.map_err(status)?;
+                Ok::<_, Status>(Some((frame(&leader(next)), observer)))
+            });
+            Ok(GrpcBody::stream(ShutdownStream::new(Box::pin(leaders), end)))
         })
     }
 }

@@ -14,6 +14,7 @@ use api::EtcdError;
 use api::limits::memory_budget::MemoryReservation;
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::read::GzDecoder;
+use metastore_proto::calls::Shape;
 use prost::{DecodeError, Message};
 use telemetry::metrics::{CallMetrics, METRICS};
 use tonic::Status;
@@ -25,22 +26,12 @@ use super::body::PREFIX_BYTES;
 /// HTTP/2, so the buffer that it keeps until its response is at most a few times larger.
 const SHARED_MESSAGE_BYTES_MIN: usize = 8 << 10;
 
-/// The kind of a method. It determines the error text for a message that cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RpcKind {
-    /// One request, one response.
-    Unary,
-    /// One request, a stream of responses.
-    ServerStream,
-    /// Streams both ways.
-    BidirectionalStream,
-}
-
 pub(super) struct MessageReader {
     body: RequestBody,
     accepts_gzip: bool,
     bytes_max: usize,
-    kind: RpcKind,
+    /// It determines the error text for a message that cannot be read.
+    shape: Shape,
     reservation: MemoryReservation,
     /// Bytes that have arrived and are not parsed yet.
     received: Bytes,
@@ -50,7 +41,7 @@ pub(super) struct MessageReader {
     prefix: Option<Prefix>,
     /// The last message was returned, and its bytes are still charged.
     has_returned: bool,
-    /// `None` for an unknown method.
+    /// `None` in tests.
     metrics: Option<&'static CallMetrics>,
 }
 
@@ -73,7 +64,7 @@ impl MessageReader {
             body,
             accepts_gzip,
             bytes_max,
-            kind: RpcKind::BidirectionalStream,
+            shape: Shape::Bidirectional,
             reservation,
             received: Bytes::new(),
             partial: BytesMut::new(),
@@ -85,16 +76,16 @@ impl MessageReader {
 
     /// The only message of a call. What follows it is ignored for a unary call and refused for
     /// others, as by etcd.
-    pub(super) async fn only(&mut self, kind: RpcKind) -> Result<Bytes, Status> {
-        self.kind = kind;
-        let message = self.next_bytes().await?.ok_or_else(|| match kind {
-            RpcKind::Unary => Status::unknown("EOF"),
+    pub(super) async fn only(&mut self, shape: Shape) -> Result<Bytes, Status> {
+        self.shape = shape;
+        let message = self.next_bytes().await?.ok_or_else(|| match shape {
+            Shape::Unary => Status::unknown("EOF"),
             _ => wrong_count("no request message from"),
         })?;
         // A stream that is answered before its client has ended it is reset, which some clients take for a
         // failure.
         while !self.received.is_empty() || self.receive().await? {
-            if kind != RpcKind::Unary {
+            if shape != Shape::Unary {
                 return Err(wrong_count("multiple request messages for"));
             }
             self.received = Bytes::new();
@@ -111,7 +102,7 @@ impl MessageReader {
     pub(super) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
         let bytes = self.next_bytes().await;
         let message =
-            bytes.and_then(|bytes| bytes.map(|bytes| decode(bytes, self.kind)).transpose());
+            bytes.and_then(|bytes| bytes.map(|bytes| decode(bytes, self.shape)).transpose());
         if let (Err(_), Some(metrics)) = (&message, self.metrics) {
             metrics.failed_to_receive();
         }
@@ -134,8 +125,8 @@ impl MessageReader {
         if prefix.is_compressed && prefix.message_bytes == 0 {
             return Ok(None);
         }
-        let bytes = self.take(prefix.message_bytes).await?.ok_or_else(|| match self.kind {
-            RpcKind::Unary => Status::unknown("unexpected EOF"),
+        let bytes = self.take(prefix.message_bytes).await?.ok_or_else(|| match self.shape {
+            Shape::Unary => Status::unknown("unexpected EOF"),
             _ => Status::internal("unexpected EOF"),
         })?;
         (self.prefix, self.has_returned) = (None, true);
@@ -169,7 +160,7 @@ impl MessageReader {
             // Most messages arrive in one piece. Without a copy, a few bytes would keep a whole buffer in memory.
             if self.partial.is_empty() && self.received.len() >= count {
                 let whole = self.received.split_to(count);
-                let is_shared = self.kind == RpcKind::Unary && count >= SHARED_MESSAGE_BYTES_MIN;
+                let is_shared = self.shape == Shape::Unary && count >= SHARED_MESSAGE_BYTES_MIN;
                 return Ok(Some(if is_shared { whole } else { Bytes::copy_from_slice(&whole) }));
             }
             let missing = count - self.partial.len();
@@ -228,17 +219,17 @@ impl MessageReader {
     }
 }
 
-pub(super) fn decode<M: Message + Default>(bytes: Bytes, kind: RpcKind) -> Result<M, Status> {
-    M::decode(bytes).map_err(|error| undecodable(&error, kind))
+pub(super) fn decode<M: Message + Default>(bytes: Bytes, shape: Shape) -> Result<M, Status> {
+    M::decode(bytes).map_err(|error| undecodable(&error, shape))
 }
 
-fn undecodable(error: &DecodeError, kind: RpcKind) -> Status {
+fn undecodable(error: &DecodeError, shape: Shape) -> Status {
     // Nothing but transactions is nested.
     if error.to_string().ends_with("recursion limit reached") {
         return EtcdError::TooManyOps.into();
     }
-    let failed = match kind {
-        RpcKind::Unary => "error unmarshalling request",
+    let failed = match shape {
+        Shape::Unary => "error unmarshalling request",
         _ => "failed to unmarshal the received message",
     };
     internal(&format!("{failed}: proto: cannot parse invalid wire-format data"))
@@ -283,16 +274,16 @@ mod tests {
     #[tokio::test]
     async fn only_a_large_unary_request_shares_the_buffer_of_its_connection() {
         let memory = MemoryBudget::default();
-        for (kind, bytes, is_shared) in [
-            (RpcKind::Unary, 12_000, true),
-            (RpcKind::Unary, 500, false),
-            (RpcKind::ServerStream, 12_000, false),
+        for (shape, bytes, is_shared) in [
+            (Shape::Unary, 12_000, true),
+            (Shape::Unary, 500, false),
+            (Shape::ServerStream, 12_000, false),
         ] {
             let (sender, mut reader) = reader(&memory);
             let sent = frame(&PutRequest { value: vec![7; bytes].into(), ..PutRequest::default() });
             sender.send(sent.clone()).expect("the reader waits");
             drop(sender);
-            let message = reader.only(kind).await.expect("valid");
+            let message = reader.only(shape).await.expect("valid");
             assert_eq!(message, sent.slice(PREFIX_BYTES..));
             assert_eq!(sent.as_ptr_range().contains(&message.as_ptr()), is_shared);
         }
@@ -325,7 +316,7 @@ mod tests {
         sender.send(message.slice(90_000..)).expect("the reader waits");
         let whole = reader.next_bytes().await.expect("valid").expect("complete");
         assert!(whole.is_unique(), "the reader keeps its buffer");
-        assert_eq!(decode::<PutRequest>(whole, RpcKind::Unary).expect("valid"), put);
+        assert_eq!(decode::<PutRequest>(whole, Shape::Unary).expect("valid"), put);
         drop(sender);
         assert_eq!(reader.next::<PutRequest>().await.expect("an end"), None);
         assert_eq!(memory.admission().requests.taken(), overhead);

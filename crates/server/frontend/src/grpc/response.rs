@@ -1,9 +1,10 @@
-//! Converts replies to etcd's messages.
+//! Converts replies to the messages of the protocol.
 
 use api::{AddedMember, GrantedLease, MemberStatus, Reply};
 use config::ETCD_VERSION;
 use member::handle::Header;
 use metastore_proto::etcdserverpb::{self as pb, ResponseHeader};
+use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::server::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseOp, TxnResponse, response_op::Response,
 };
@@ -170,6 +171,18 @@ pub(super) fn hash(reply: Reply<u32>) -> pb::HashResponse {
 pub(super) fn hash_kv(reply: Reply<HashKv>) -> pb::HashKvResponse {
     let HashKv { hash, compact_revision, hash_revision, .. } = reply.outcome;
     pb::HashKvResponse { header: header(reply.header), hash, compact_revision, hash_revision }
+}
+
+pub(super) fn clients(reply: Reply<own_pb::ClientListResponse>) -> own_pb::ClientListResponse {
+    own_pb::ClientListResponse { header: header(reply.header), ..reply.outcome }
+}
+
+pub(super) fn keyspace(reply: Reply<own_pb::Keyspace>) -> own_pb::KeyspaceResponse {
+    own_pb::KeyspaceResponse { header: header(reply.header), keyspace: Some(reply.outcome) }
+}
+
+pub(super) fn keyspaces(reply: Reply<Vec<own_pb::Keyspace>>) -> own_pb::KeyspaceListResponse {
+    own_pb::KeyspaceListResponse { header: header(reply.header), keyspaces: reply.outcome }
 }
 
 #[cfg(test)]

@@ -366,6 +366,7 @@ async fn what_does_not_exist_says_so_like_any_grpc_server() {
         ("/etcdserverpb.KV/Nothing", "unknown method Nothing for service etcdserverpb.KV"),
         ("/etcdserverpb.Watch/Look", "unknown method Look for service etcdserverpb.Watch"),
         ("/some.Service/Method", "unknown service some.Service"),
+        ("/Put", "malformed method name: \"/Put\""),
     ] {
         let answer = call(channel.clone(), path).await;
         assert_eq!(refused(answer), (Code::Unimplemented, text.to_owned()));
@@ -474,7 +475,7 @@ async fn the_health_service_knows_the_server_as_a_whole() {
 #[tokio::test]
 async fn a_handler_that_panics_fails_its_own_request_only() {
     let answer = Box::pin(async { panic!("a defect, made on purpose") });
-    let failed = super::contain_panic(answer, "/etcdserverpb.KV/Put").await;
+    let failed = super::contain_panic(answer, Some(super::Method::Put)).await;
     let status = failed.err().expect("it fails");
     assert_eq!(status.code(), Code::Internal);
 }

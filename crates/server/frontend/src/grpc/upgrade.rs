@@ -10,19 +10,15 @@ use super::{Call, ResponseFuture, message};
 const NOT_FINALIZED: &str = "metastore: the upgrade cannot be finalized";
 
 impl Call<'_> {
-    pub(super) fn upgrade(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "UpgradeStatus" => forward!(self, upgrade_status() => response),
-            "UpgradeFinalize" => self.cluster_unary(async |cluster, api, caller, ()| {
-                let refused = |why| Status::failed_precondition(format!("{NOT_FINALIZED}: {why}"));
-                message(response(cluster.upgrade_finalize(&api, &caller).await?.map_err(refused)?))
-            }),
-            _ => return None,
+    pub(super) fn upgrade_finalize(self) -> ResponseFuture {
+        self.cluster_unary(async |cluster, api, caller, ()| {
+            let refused = |why| Status::failed_precondition(format!("{NOT_FINALIZED}: {why}"));
+            message(response(cluster.upgrade_finalize(&api, &caller).await?.map_err(refused)?))
         })
     }
 }
 
-fn response(reply: Reply<UpgradeStatus>) -> own_pb::UpgradeResponse {
+pub(super) fn response(reply: Reply<UpgradeStatus>) -> own_pb::UpgradeResponse {
     let Reply { header: of, outcome: UpgradeStatus { members, levels } } = reply;
     let members = members.into_iter().map(|member| {
         let highest = levels.members.get(&member.member_id()).copied().flatten();

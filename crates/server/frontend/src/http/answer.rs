@@ -4,7 +4,7 @@ use admission::Reservation;
 use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, EtcdError};
 use bytes::{Buf as _, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Uri, header};
+use http::{HeaderMap, HeaderValue, header};
 use http_body_util::BodyExt as _;
 use metastore_proto::calls::{Method, Property};
 use prost::Message;
@@ -71,13 +71,12 @@ impl AnswerMessages {
     ) -> Result<AnswerMessages, Status> {
         let mut request = http::Request::new(RequestBody::Handler(body));
         *request.method_mut() = http::Method::POST;
-        *request.uri_mut() = Uri::from_static(method.path());
         *request.headers_mut() = metadata;
 
         let memory = caller.memory().clone();
         let is_read = method.has(Property::LargeRead);
         let mut call = InnerCall::begin(method);
-        let response = services.call(request, caller).await;
+        let response = services.call(Some(method), request, caller).await;
         let status = Status::from_header_map(response.headers());
         if let Some(status) = status.filter(|status| status.code() != Code::Ok) {
             call.ended(status.code());

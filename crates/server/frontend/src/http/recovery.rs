@@ -37,5 +37,6 @@ async fn recover(
     let connection = Connection::new(*remote_address, None, memory.clone())
         .with_peer_certificate(has_certificate);
     let caller = Caller::new(Arc::new(connection), request.headers());
-    services.call(request.map(RequestBody::Handler), caller).await.map(Body::new)
+    let request = request.map(RequestBody::Handler);
+    services.call(Some(Method::Recover), request, caller).await.map(Body::new)
 }

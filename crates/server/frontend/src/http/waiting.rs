@@ -15,6 +15,7 @@ use config::Config;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode, Uri};
 use member::status::NodeStatus;
+use metastore_proto::calls::Method;
 use replication::repair::{RepairStatus, Wait};
 use state::MemberId;
 
@@ -140,7 +141,7 @@ async fn unavailable(State(check): State<Check>, uri: Uri, headers: HeaderMap) -
         };
     }
     let Activity { text, repair, .. } = (check.activity)();
-    let status = match repair.is_some() && uri.path().ends_with("/Recover") {
+    let status = match repair.is_some() && uri.path() == Method::Recover.path() {
         true => tonic::Status::failed_precondition(member::startup::USE_OTHER_MEMBER),
         false => tonic::Status::unavailable(text),
     };

@@ -21,8 +21,9 @@ use api::caller::{Caller, Connection, RemoteAddress, WayIn};
 use api::limits::memory_budget::MemoryBudget;
 use config::Limits;
 use futures_util::FutureExt as _;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Version, header};
+use http::{HeaderMap, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
+use metastore_proto::calls::Method;
 use rustix::net::{RecvFlags, recv};
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::shutdown::Shutdown;
@@ -398,13 +399,16 @@ fn begin(
     connection.note_user_agent(request.headers());
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
-    let mut measurement = RequestMeasurement::begin(caller.clone(), request.uri().path(), slow);
-    let admitted = request_headers::admit(&request, header_bytes_max, &caller.connection.memory);
+    let path = request.uri().path();
+    let method = Method::of_path(path);
+    let mut measurement = RequestMeasurement::begin(caller.clone(), method, path, slow);
+    let memory = &caller.connection.memory;
+    let admitted = request_headers::admit(&request, method, header_bytes_max, memory);
     let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
     let response = match grpc_services(routes, &request) {
         Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
-            let body = ResponseBody::of_call(request.uri().path());
-            let response = services.call(request.map(RequestBody::Connection), caller);
+            let body = ResponseBody::of_call(method);
+            let response = services.call(method, request.map(RequestBody::Connection), caller);
             Either::Left(response.map(move |response| response.map(body)))
         }
         _ => Either::Right(Box::pin(respond_to_http(routes, caller, request, refusal))),
@@ -433,7 +437,7 @@ async fn respond_to_http(
         };
     }
     if grpc_services(routes, &request).is_some()
-        && request.method() == Method::POST
+        && request.method() == http::Method::POST
         && headers::is_method(request.uri().path())
     {
         return headers::not_grpc(request.headers()).map(ResponseBody::Grpc);

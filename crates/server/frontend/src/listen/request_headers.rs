@@ -1,7 +1,7 @@
 //! Checks the headers of a request before it is routed, and charges their memory.
 //!
 //! A request can keep its headers in memory until it ends. The URI also keeps the whole buffer that it was read from, whose size is
-//! unknown. So [`copy_uri`] replaces it for plain HTTP, and a gRPC call keeps only a copy of its path.
+//! unknown. So [`copy_uri`] replaces it for plain HTTP, and a gRPC call keeps only its [`Method`].
 //!
 //! The HTTP/2 library refuses too large headers without telling anybody, so an operator would not see why a client with a long token fails. So the
 //! library gets a higher limit than `--max-header-bytes`, and the member refuses and counts the requests in between.
@@ -56,6 +56,7 @@ pub(super) fn library_limit(bytes_max: u32) -> u32 {
 /// Returns the reservation for large headers, which the request must keep until it ends.
 pub(super) fn admit<B>(
     request: &Request<B>,
+    method: Option<Method>,
     bytes_max: u32,
     memory: &MemoryBudget,
 ) -> Result<Option<MemoryReservation>, HeaderRefusal> {
@@ -68,9 +69,7 @@ pub(super) fn admit<B>(
         METRICS.refused("headers");
         return Err(HeaderRefusal::TooLarge);
     }
-    let hold = || {
-        memory.hold_with(MemoryPriority::of(Method::of_path(request.uri().path())), bytes as u64)
-    };
+    let hold = || memory.hold_with(MemoryPriority::of(method), bytes as u64);
     let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(hold);
     reservation.transpose().map_err(|_| HeaderRefusal::NoMemory)
 }
@@ -108,7 +107,7 @@ fn authority_path_and_fields_count_together() {
     let admit = |bytes, bytes_max| {
         let long = "x".repeat(bytes);
         let request = Request::post(format!("http://{long}/?{long}")).header("token", &long);
-        admit(&request.version(Version::HTTP_2).body(()).expect("valid"), bytes_max, &memory)
+        admit(&request.version(Version::HTTP_2).body(()).expect("valid"), None, bytes_max, &memory)
     };
     assert!(admit(100, 8192).expect("they fit").is_none());
     let reservation = admit(2000, 8192).expect("they fit");
@@ -125,10 +124,11 @@ fn a_keep_alive_with_a_long_token_is_admitted_although_others_have_used_up_the_m
     let _flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
     let memory = connection();
     let admit = |method| {
-        let request = Request::post(format!("http://member/{method}")).version(Version::HTTP_2);
-        admit(&request.header("token", "x".repeat(8000)).body(()).expect("valid"), 65_536, &memory)
+        let request = Request::post("http://member/").version(Version::HTTP_2);
+        let request = request.header("token", "x".repeat(8000)).body(()).expect("valid");
+        admit(&request, Some(method), 65_536, &memory)
     };
-    assert_eq!(admit("etcdserverpb.KV/Put").err(), Some(HeaderRefusal::NoMemory));
-    let _headers = admit("etcdserverpb.Lease/LeaseKeepAlive").expect("it has priority");
+    assert_eq!(admit(Method::Put).err(), Some(HeaderRefusal::NoMemory));
+    let _headers = admit(Method::LeaseKeepAlive).expect("it has priority");
     memory.take_with(MemoryPriority::Liveness).expect("its stream fits as well");
 }

@@ -7,6 +7,7 @@
 //!
 //! Unary calls, streams, plain HTTP and refused requests all have a measurement. It is used for the metrics, and for the log of slow requests.
 
+use std::borrow::Cow;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ use tonic::Code;
 #[derive(Debug)]
 pub(super) struct RequestMeasurement {
     caller: Caller,
-    path: Box<str>,
+    path: Cow<'static, str>,
     /// When its headers had arrived.
     begun: Instant,
     /// How long it took until its answer began.
@@ -49,21 +50,24 @@ pub(super) struct RequestMeasurement {
 
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
-    pub(super) fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
-        let method = Method::of_path(path);
+    pub(super) fn begin(
+        caller: Caller,
+        method: Option<Method>,
+        path: &str,
+        slow: Duration,
+    ) -> Box<RequestMeasurement> {
         let metrics = method.map(|method| METRICS.call_started(method));
         let begun = Instant::now();
         let is_open_ended = method.map_or_else(|| is_open_ended_http(path), Method::is_open_ended);
-        let span = match is_open_ended {
-            true => None,
-            false => traces::begin(caller.trace.as_deref().copied(), path, begun),
-        };
+        let span = method
+            .filter(|_| !is_open_ended)
+            .and_then(|method| traces::begin(caller.trace.as_deref().copied(), method, begun));
         if let Some(span) = &span {
             caller.notes.set_span(span.id());
         }
         Box::new(RequestMeasurement {
             caller,
-            path: path.into(),
+            path: method.map_or_else(|| path.to_owned().into(), |method| method.path().into()),
             begun,
             answered: Duration::ZERO,
             grpc_status: None,
@@ -204,7 +208,7 @@ mod tests {
         let memory = MemoryBudget::default();
         let connection = Connection::new(RemoteAddress::Local, None, memory);
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-        let measurement = RequestMeasurement::begin(caller, "/x", Duration::MAX);
+        let measurement = RequestMeasurement::begin(caller, None, "/x", Duration::MAX);
         let trailers = async { Some(Ok(HeaderMap::from_iter([("grpc-status", "5")].map(header)))) };
         let body = Full::new(Bytes::from("12345678")).with_trailers(trailers);
         let mut answer = measurement.answer(Response::new(Box::pin(body)));

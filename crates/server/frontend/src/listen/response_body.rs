@@ -18,9 +18,9 @@ pub(super) enum ResponseBody {
 }
 
 impl ResponseBody {
-    /// The kind for the call with this path.
-    pub(super) fn of_call(path: &str) -> fn(GrpcBody) -> ResponseBody {
-        let is_read = Method::of_path(path).is_some_and(|it| it.has(Property::LargeRead));
+    /// The kind for a call of this method.
+    pub(super) fn of_call(method: Option<Method>) -> fn(GrpcBody) -> ResponseBody {
+        let is_read = method.is_some_and(|it| it.has(Property::LargeRead));
         if is_read { ResponseBody::GrpcRead } else { ResponseBody::Grpc }
     }
 }

@@ -237,7 +237,7 @@ async fn a_request_that_is_cancelled_before_its_answer_is_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_method_in_the_table_has_a_handler_and_is_counted() {
+async fn each_method_in_the_table_is_counted() {
     let member = Member::start(&[]);
     let port = member.client_port;
     let connection =
@@ -247,9 +247,7 @@ async fn each_method_in_the_table_has_a_handler_and_is_counted() {
         // No request can be decoded from this, so none has an effect.
         let requests = vec![bytes::Bytes::from_static(&[0xff])];
         let path = method.path().to_owned();
-        let reply =
-            connection.call(&Call { path, requests, responses_max: 1, ..Call::default() }).await;
-        assert!(!reply.text.starts_with("unknown "), "{method:?}: {reply:?}");
+        connection.call(&Call { path, requests, responses_max: 1, ..Call::default() }).await;
     }
 
     let is_counted = |metrics: &str, method: &Method| {

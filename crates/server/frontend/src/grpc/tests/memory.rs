@@ -7,6 +7,7 @@ use api::limits::memory_budget::MemoryBudget;
 use api::{ClusterApi, PIECE_BYTES};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
+use metastore_proto::calls::Method;
 use prost::Message;
 use state::apply_memory::Prices;
 use state::memory_room::{ApplyRoom, MemoryRoom};
@@ -18,7 +19,6 @@ use crate::grpc::{RequestBody, Services};
 /// More than a message that is encoded at once.
 const LARGE_BYTES: usize = 600 << 10;
 const VALUES_COUNT: u8 = 30;
-const TXN: &str = "/etcdserverpb.KV/Txn";
 
 fn services(member: &TestServer) -> Services {
     let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
@@ -29,14 +29,14 @@ fn services(member: &TestServer) -> Services {
 async fn call(
     services: &Services,
     memory: &MemoryBudget,
-    path: &str,
+    method: Method,
     request: &impl Message,
 ) -> Result<GrpcBody, (Code, String)> {
-    let call = http::Request::post(path).body(RequestBody::Handler(frame(request).into()));
+    let call = http::Request::post(method.path()).body(RequestBody::Handler(frame(request).into()));
     let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
 
-    let answer = services.call(call.expect("valid"), caller).await;
+    let answer = services.call(Some(method), call.expect("valid"), caller).await;
     match Status::from_header_map(answer.headers()) {
         Some(status) => Err((status.code(), status.message().to_owned())),
         None => Ok(answer.into_body()),
@@ -116,7 +116,7 @@ async fn a_stalled_list_keeps_a_few_pieces_and_delays_no_compaction() {
     for member in filled_members().await {
         let memory = little_memory();
         let services = services(&member);
-        let body = call(&services, &memory, "/etcdserverpb.KV/Range", &get("k", "l")).await;
+        let body = call(&services, &memory, Method::Range, &get("k", "l")).await;
 
         let list: pb::RangeResponse =
             read_across_a_compaction(&member, &memory, body.expect("begun")).await;
@@ -140,7 +140,7 @@ async fn a_stalled_transaction_keeps_a_few_pieces_and_delays_no_compaction() {
     for member in filled_members().await {
         let memory = little_memory();
         let services = services(&member);
-        let body = call(&services, &memory, TXN, &request).await.expect("begun");
+        let body = call(&services, &memory, Method::Txn, &request).await.expect("begun");
 
         let response: pb::TxnResponse = read_across_a_compaction(&member, &memory, body).await;
         let steps: Vec<_> = response.responses.into_iter().filter_map(|it| it.response).collect();
@@ -169,8 +169,7 @@ async fn a_stalled_watcher_keeps_a_few_pieces_and_delays_no_compaction() {
     for member in filled_members().await {
         let memory = little_memory();
         let services = services(&member);
-        let mut body =
-            call(&services, &memory, "/etcdserverpb.Watch/Watch", &request).await.expect("open");
+        let mut body = call(&services, &memory, Method::Watch, &request).await.expect("open");
         next_piece(&mut body).await;
         KvClient::new(member.channel().await).delete_range(delete_all()).await.expect("delete");
 
@@ -191,8 +190,7 @@ async fn a_watcher_gets_its_event_although_the_budget_for_streams_is_full() {
 
     let member = TestServer::start().await;
     let services = services(&member);
-    let mut body =
-        call(&services, &memory, "/etcdserverpb.Watch/Watch", &request).await.expect("open");
+    let mut body = call(&services, &memory, Method::Watch, &request).await.expect("open");
     next_piece(&mut body).await;
     KvClient::new(member.channel().await).put(put("a", value(7))).await.expect("put");
 
@@ -212,7 +210,7 @@ async fn only_a_large_answer_needs_memory_and_a_change_is_not_reported_as_refuse
 
     for member in filled_members().await {
         let services = services(&member);
-        let failure = async |steps| call(&services, &memory, TXN, &txn(steps)).await.err();
+        let failure = async |steps| call(&services, &memory, Method::Txn, &txn(steps)).await.err();
         assert_eq!(failure(vec![page.clone()]).await, None);
         assert_eq!(failure(vec![all.clone()]).await, Some(is(EtcdError::TooLargeForMemory)));
         assert_eq!(failure(vec![all.clone(), write.clone()]).await, Some(is(EtcdError::Timeout)));
@@ -295,12 +293,12 @@ async fn a_watch_stream_counts_as_memory_after_its_last_request() {
     let services = services(&member);
     let progress = pb::watch_request::RequestUnion::ProgressRequest(Default::default());
     let request = frame(&pb::WatchRequest { request_union: Some(progress) });
-    let call =
-        http::Request::post("/etcdserverpb.Watch/Watch").body(RequestBody::Handler(request.into()));
+    let call = http::Request::post(Method::Watch.path()).body(RequestBody::Handler(request.into()));
     let memory = MemoryBudget::default();
     let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-    let mut body = services.call(call.expect("valid"), caller).await.into_body();
+    let answer = services.call(Some(Method::Watch), call.expect("valid"), caller);
+    let mut body = answer.await.into_body();
     // The first poll reads both the request and the end of the requests.
     let _ = futures_util::poll!(http_body_util::BodyExt::frame(&mut body));
     assert!(memory.admission().requests.taken() > 0);
