@@ -5,7 +5,7 @@
 //!                                └──▶ Caller::refusal(needs) ──────────────────────┴─▶ equal
 //! ```
 //!
-//! A method without requests in [`requests`] fails the test, so that nobody forgets the permissions of a new one.
+//! A method without requests in [`requests`] does not compile, so that nobody forgets the permissions of a new one.
 
 mod callers;
 mod closed;
@@ -23,9 +23,9 @@ use callers::{CALLERS, Caller, Refusal};
 use requests::{Case, requests};
 
 /// The refusal in a reply; `None` if the request was served, or failed for another reason.
-fn refusal_in(path: &str, reply: &Reply) -> Option<Refusal> {
+fn refusal_in(method: Method, reply: &Reply) -> Option<Refusal> {
     let mut text = reply.text.clone();
-    if path == "/etcdserverpb.Watch/Watch"
+    if method == Method::Watch
         && let Some(message) = reply.messages.first()
     {
         text = pb::WatchResponse::decode(message.clone()).expect("a response").cancel_reason;
@@ -35,10 +35,15 @@ fn refusal_in(path: &str, reply: &Reply) -> Option<Refusal> {
         .find(|refusal| text.ends_with(refusal.text()))
 }
 
-async fn send(connection: &Connection, path: &str, case: &Case, token: Option<&Bytes>) -> Reply {
+async fn send(
+    connection: &Connection,
+    method: Method,
+    case: &Case,
+    token: Option<&Bytes>,
+) -> Reply {
     let headers = token.map(|token| ("token".to_owned(), token.clone()));
     let call = Call {
-        path: path.to_owned(),
+        path: method.path().to_owned(),
         requests: vec![case.request.clone()],
         headers: headers.into_iter().collect(),
         responses_max: 1,
@@ -52,25 +57,19 @@ async fn check(port: u16, caller: &'static Caller, token: Option<Bytes>) -> usiz
     let connection = Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await;
     let connection = connection.expect("connect");
     let mut count = 0;
-    for path in methods() {
-        for case in requests(&path).unwrap_or_else(|| panic!("{path} has no requests in this test"))
-        {
+    for &method in Method::ALL {
+        for case in requests(method) {
             let expected = caller.refusal(&case.needs);
             if expected.is_none() && !case.is_harmless {
                 continue;
             }
-            let reply = send(&connection, &path, &case, token.as_ref()).await;
-            let refusal = refusal_in(&path, &reply);
-            assert_eq!(refusal, expected, "{} calls {path}: {case:?}: {reply:?}", caller.name);
+            let reply = send(&connection, method, &case, token.as_ref()).await;
+            let refusal = refusal_in(method, &reply);
+            assert_eq!(refusal, expected, "{} calls {method:?}: {case:?}: {reply:?}", caller.name);
             count += 1;
         }
     }
     count
-}
-
-/// The paths of all methods.
-fn methods() -> Vec<String> {
-    Method::ALL.iter().map(|method| method.path().to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -87,7 +86,7 @@ async fn every_method_refuses_what_a_caller_may_not_do() {
 
 #[test]
 fn the_reference_refuses_a_caller_without_permission() {
-    let read = requests("/etcdserverpb.KV/Range").expect("it has requests");
+    let read = requests(Method::Range);
     let by = |name| CALLERS.iter().find(|caller| caller.name == name).expect("a caller");
     let refused = |name| read.iter().filter(|case| by(name).refusal(&case.needs).is_some()).count();
     assert_eq!(refused("root"), 0);

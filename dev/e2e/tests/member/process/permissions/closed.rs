@@ -1,12 +1,12 @@
 //! Every method, for a stranger in a keyspace without the authentication that its cluster requires.
 
 use e2e::until;
+use metastore_proto::calls::Method;
 use metastore_proto::metastore::v1 as own_pb;
 use prost::Message as _;
 use testkit::grpc::{Call, Connection};
 use testkit::{Member, http1};
 
-use super::methods;
 use super::requests::requests;
 
 #[test]
@@ -15,7 +15,7 @@ fn a_closed_keyspace_serves_a_stranger_only_health_checks() {
     until("the tenant exists", async || {
         let create = own_pb::KeyspaceCreateRequest { name: "shop".to_owned(), settings: None };
         let call = Call {
-            path: "/metastore.v1.Keyspaces/KeyspaceCreate".to_owned(),
+            path: Method::KeyspaceCreate.path().to_owned(),
             requests: vec![create.encode_to_vec().into()],
             ..Call::default()
         };
@@ -29,8 +29,7 @@ fn a_closed_keyspace_serves_a_stranger_only_health_checks() {
     for (keyspace, remedy) in [("default", "restore the data"), ("shop", "--open-keyspaces")] {
         let others = testkit::block_on(others_than(remedy, &member, keyspace));
         // A login finds no authentication, and health checks list the alarms.
-        let served = ["/etcdserverpb.Auth/Authenticate", "/etcdserverpb.Maintenance/Alarm"];
-        assert_eq!(others, served);
+        assert_eq!(others, [Method::Alarm, Method::Authenticate]);
     }
 
     for path in ["/health", "/livez", "/readyz"] {
@@ -38,18 +37,18 @@ fn a_closed_keyspace_serves_a_stranger_only_health_checks() {
     }
 }
 
-/// Returns the methods whose request does not fail with this text.
-async fn others_than(text: &str, member: &Member, keyspace: &'static str) -> Vec<String> {
+/// Returns the methods whose request does not fail with this text, in the order of the table.
+async fn others_than(text: &str, member: &Member, keyspace: &'static str) -> Vec<Method> {
     let connection = Connection::open(member.client, 1 << 20).await.expect("connect");
     let mut others = Vec::new();
 
-    for path in methods() {
+    for &method in Method::ALL {
         // The first request stands for all, which differ in the keys and users that they name.
-        let Some(case) = requests(&path).expect("each method is listed").into_iter().next() else {
+        let Some(case) = requests(method).into_iter().next() else {
             continue;
         };
         let call = Call {
-            path: path.clone(),
+            path: method.path().to_owned(),
             requests: vec![case.request],
             headers: vec![("x-metastore-keyspace".to_owned(), keyspace.into())],
             responses_max: 1,
@@ -57,10 +56,9 @@ async fn others_than(text: &str, member: &Member, keyspace: &'static str) -> Vec
         };
 
         if !connection.call(&call).await.text.contains(text) {
-            others.push(path);
+            others.push(method);
         }
     }
 
-    others.sort();
     others
 }

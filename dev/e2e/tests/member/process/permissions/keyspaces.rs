@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1 as own_pb;
 use prost::Message;
@@ -18,8 +19,8 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use super::callers::{CALLERS, Refusal};
+use super::refusal_in;
 use super::requests::requests;
-use super::{methods, refusal_in};
 use crate::process::dialer::Dialer;
 
 const NOT_FOUND: &str = "etcdserver: keyspace not found";
@@ -84,7 +85,7 @@ impl Way {
 
 async fn send(
     connection: &Connection,
-    path: &str,
+    method: Method,
     request: Bytes,
     keyspace: Option<&'static str>,
     token: Option<&Bytes>,
@@ -96,7 +97,7 @@ async fn send(
         .collect();
     connection
         .call(&Call {
-            path: path.to_owned(),
+            path: method.path().to_owned(),
             requests: vec![request],
             headers,
             responses_max: 1,
@@ -108,12 +109,12 @@ async fn send(
 async fn succeed(
     connection: &Connection,
     keyspace: &'static str,
-    path: &str,
+    method: Method,
     request: impl Message,
 ) -> Bytes {
     let mut reply =
-        send(connection, path, request.encode_to_vec().into(), Some(keyspace), None).await;
-    reply.messages.pop().unwrap_or_else(|| panic!("{path} in {keyspace}: {reply:?}"))
+        send(connection, method, request.encode_to_vec().into(), Some(keyspace), None).await;
+    reply.messages.pop().unwrap_or_else(|| panic!("{method:?} in {keyspace}: {reply:?}"))
 }
 
 async fn set_up(operator: &Connection) -> Logins {
@@ -126,10 +127,10 @@ async fn set_up(operator: &Connection) -> Logins {
             ..Default::default()
         };
         let create = own_pb::KeyspaceCreateRequest { name: name.into(), settings: Some(settings) };
-        succeed(operator, "default", "/metastore.v1.Keyspaces/KeyspaceCreate", create).await;
+        succeed(operator, "default", Method::KeyspaceCreate, create).await;
     }
     let delete = own_pb::KeyspaceDeleteRequest { name: "gone".into(), only_restore: false };
-    succeed(operator, "default", "/metastore.v1.Keyspaces/KeyspaceDelete", delete).await;
+    succeed(operator, "default", Method::KeyspaceDelete, delete).await;
     let mut logins = Vec::new();
     for keyspace in KEYSPACES {
         for name in CERTIFICATES.into_iter().chain(["root"]) {
@@ -138,13 +139,13 @@ async fn set_up(operator: &Connection) -> Logins {
                 password: "pw".into(),
                 ..Default::default()
             };
-            succeed(operator, keyspace, "/etcdserverpb.Auth/UserAdd", user).await;
+            succeed(operator, keyspace, Method::UserAdd, user).await;
             let grant = pb::AuthUserGrantRoleRequest { user: name.into(), role: "root".into() };
-            succeed(operator, keyspace, "/etcdserverpb.Auth/UserGrantRole", grant).await;
+            succeed(operator, keyspace, Method::UserGrantRole, grant).await;
         }
-        succeed(operator, keyspace, "/etcdserverpb.Auth/AuthEnable", ()).await;
+        succeed(operator, keyspace, Method::AuthEnable, ()).await;
         let login = pb::AuthenticateRequest { name: "root".into(), password: "pw".into() };
-        let response = succeed(operator, keyspace, "/etcdserverpb.Auth/Authenticate", login).await;
+        let response = succeed(operator, keyspace, Method::Authenticate, login).await;
         let response = pb::AuthenticateResponse::decode(response).expect("a response");
         logins.push((
             keyspace,
@@ -155,36 +156,35 @@ async fn set_up(operator: &Connection) -> Logins {
     Arc::new(logins)
 }
 
-fn is_for_cluster(path: &str) -> bool {
+fn is_for_cluster(method: Method) -> bool {
     let methods = [
-        "MemberAdd",
-        "MemberRemove",
-        "MemberUpdate",
-        "MemberPromote",
-        "MoveLeader",
-        "Downgrade",
-        "UpgradeFinalize",
-        "RepairAllow",
+        Method::MemberAdd,
+        Method::MemberRemove,
+        Method::MemberUpdate,
+        Method::MemberPromote,
+        Method::MoveLeader,
+        Method::Downgrade,
+        Method::UpgradeFinalize,
+        Method::RepairAllow,
     ];
-    path.contains("/Keyspace")
-        || path.contains(".Regions/")
-        || methods.iter().any(|method| path.ends_with(method))
+    methods.contains(&method)
+        || ["metastore.v1.Keyspaces", "metastore.v1.Regions"].contains(&method.service())
 }
 
 /// Whether the request of this method changes keys, leases or users. That of `Txn` only reads.
-fn is_change(path: &str) -> bool {
+fn is_change(method: Method) -> bool {
     let parts = ["Put", "Delete", "Grant", "Revoke", "Add", "Change", "able", "v3lockpb"];
-    parts.iter().chain(&["Campaign", "Proclaim", "Resign"]).any(|part| path.contains(part))
+    parts.iter().chain(&["Campaign", "Proclaim", "Resign"]).any(|part| method.path().contains(part))
 }
 
 /// Sends one request of each method, with each header and token. Returns how many were served, and how many refused.
 async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
-    let first_case = |path: String| {
-        let cases = requests(&path).expect("each method has requests");
-        Some((cases.iter().find(|case| case.is_harmless).or(cases.first())?.clone(), path))
+    let first_case = |&method: &Method| {
+        let cases = requests(method);
+        Some((cases.iter().find(|case| case.is_harmless).or(cases.first())?.clone(), method))
     };
     let (cases, mut counts): (Vec<_>, _) =
-        (methods().into_iter().filter_map(first_case).collect(), [0, 0]);
+        (Method::ALL.iter().filter_map(first_case).collect(), [0, 0]);
     // The last index has no login.
     let pairs: Vec<_> =
         HEADERS.iter().flat_map(|header| (0..=logins.len()).map(|at| (*header, at))).collect();
@@ -204,32 +204,32 @@ async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
             (_, None) => "anonymous",
         };
         let caller = CALLERS.iter().find(|it| it.name == caller).expect("a caller");
-        for (case, path) in &cases {
+        for &(ref case, method) in &cases {
             let expected = match caller.refusal(&case.needs) {
                 None | Some(Refusal::NoUser)
-                    if keyspace != Ok("default") && is_for_cluster(path) =>
+                    if keyspace != Ok("default") && is_for_cluster(method) =>
                 {
                     Some(Refusal::Denied)
                 }
-                None if is_host && is_change(path) => Some(Refusal::Denied),
+                None if is_host && is_change(method) => Some(Refusal::Denied),
                 refusal => refusal,
             };
             if keyspace.is_ok() && expected.is_none() && !case.is_harmless {
                 continue;
             }
-            let reply = send(&connection, path, case.request.clone(), header, token).await;
+            let reply = send(&connection, method, case.request.clone(), header, token).await;
             let what = || {
                 format!(
-                    "{way:?}, header {header:?}, {} with {login:?} calls {path}: {reply:?}",
+                    "{way:?}, header {header:?}, {} with {login:?} calls {method:?}: {reply:?}",
                     caller.name
                 )
             };
             match keyspace {
                 Err(errors) => assert!(errors.contains(&reply.text.as_str()), "{}", what()),
-                Ok(_) => assert_eq!(refusal_in(path, &reply), expected, "{}", what()),
+                Ok(_) => assert_eq!(refusal_in(method, &reply), expected, "{}", what()),
             }
             let is_served = keyspace.is_ok() && expected.is_none();
-            if is_served && path.ends_with("/Range") {
+            if is_served && method == Method::Range {
                 let header = pb::RangeResponse::decode(reply.messages[0].clone())
                     .expect("a response")
                     .header;
@@ -248,8 +248,8 @@ async fn check_no_lock_out(operator: &Connection) {
     let server_names = Some(own_pb::KeyspaceNames { names: vec!["a.tenants.test".into()] });
     let settings = Some(own_pb::KeyspaceSettings { server_names, ..Default::default() });
     let create = own_pb::KeyspaceCreateRequest { name: "a".into(), settings }.encode_to_vec();
-    let path = "/metastore.v1.Keyspaces/KeyspaceCreate";
-    let reply = format!("{:?}", send(operator, path, create.into(), None, None).await);
+    let reply =
+        format!("{:?}", send(operator, Method::KeyspaceCreate, create.into(), None, None).await);
     assert!(reply.contains("c.tenants.test would be rejected"), "{reply}");
 }
 

@@ -2,14 +2,12 @@
 
 use bytes::Bytes;
 use metastore_proto::authpb::Permission;
+use metastore_proto::calls::Method;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::metastore::v1::{
-    BatchDeleteRequest, BatchGetRequest, BatchPutRequest, UpgradeFinalizeRequest,
-    UpgradeStatusRequest,
-};
+use metastore_proto::metastore::v1::{BatchDeleteRequest, BatchGetRequest, BatchPutRequest};
 use metastore_proto::{v3electionpb, v3lockpb};
 use prost::Message;
 use state::KeyRange;
@@ -119,61 +117,235 @@ fn transactions() -> Vec<Case> {
     cases
 }
 
-/// The requests for the method of this path.
-pub(super) fn requests(path: &str) -> Option<Vec<Case>> {
-    let (service, method) = path.trim_start_matches('/').split_once('/')?;
-    match service {
-        "etcdserverpb.KV" => kv(method),
-        "etcdserverpb.Watch" => (method == "Watch").then(watches),
-        "etcdserverpb.Lease" => leases(method),
-        "etcdserverpb.Cluster" => members(method),
-        "etcdserverpb.Maintenance" => maintenance(method),
-        "etcdserverpb.Auth" => auth(method),
-        "v3lockpb.Lock" => locks(method),
-        "v3electionpb.Election" => elections(method),
-        "metastore.v1.Batch" => batches(method),
-        "metastore.v1.Clients" => {
-            (method == "ClientList").then(|| vec![harmless((), [Need::Root])])
-        }
-        "metastore.v1.Keyspaces" => keyspaces(method),
-        "metastore.v1.Regions" => regions(method),
-        // The member 0 does not exist.
-        "metastore.v1.Repairs" => {
-            (method == "RepairAllow").then(|| vec![harmless((), [Need::Root])])
-        }
-        "metastore.v1.Upgrade" => upgrades(method),
-        // Probes have no token.
-        "grpc.health.v1.Health" => Some(Vec::new()),
-        _ => None,
-    }
-}
+/// The requests for this method.
+#[expect(clippy::too_many_lines, reason = "it is a table of cases")]
+pub(super) fn requests(method: Method) -> Vec<Case> {
+    const ABSENT_MEMBER: u64 = 5;
+    let absent = || "absent".to_owned();
+    let urls = || vec!["http://127.0.0.1:1".to_owned()];
 
-fn kv(method: &str) -> Option<Vec<Case>> {
-    let of = |select: fn(Request) -> Option<Bytes>| {
-        let case = |(operation, needs, is_harmless)| {
-            select(operation).map(|request| Case { request, needs, is_harmless })
-        };
-        operations().into_iter().filter_map(case).collect()
-    };
-    Some(match method {
-        "Range" | "RangeStream" => of(|operation| match operation {
+    match method {
+        Method::Range | Method::RangeStream => each_operation(|operation| match operation {
             Request::RequestRange(range) => Some(range.encode_to_vec().into()),
             _ => None,
         }),
-        "Put" => of(|operation| match operation {
+        Method::Put => each_operation(|operation| match operation {
             Request::RequestPut(put) => Some(put.encode_to_vec().into()),
             _ => None,
         }),
-        "DeleteRange" => of(|operation| match operation {
+        Method::DeleteRange => each_operation(|operation| match operation {
             Request::RequestDeleteRange(delete) => Some(delete.encode_to_vec().into()),
             _ => None,
         }),
-        "Txn" => transactions(),
-        "Compact" => {
+        Method::Txn => transactions(),
+        Method::Compact => {
             vec![harmless(pb::CompactionRequest { revision: 1, physical: false }, [Need::Root])]
         }
-        _ => return None,
-    })
+
+        Method::Watch => watches(),
+
+        Method::LeaseGrant => {
+            vec![harmless(pb::LeaseGrantRequest { ttl: 100, id: 0 }, [Need::User])]
+        }
+        Method::LeaseRevoke => each_lease(|id, key| {
+            forbidden(pb::LeaseRevokeRequest { id }, [Need::User, write(key, "")])
+        }),
+        Method::LeaseKeepAlive => each_lease(|id, key| {
+            harmless(pb::LeaseKeepAliveRequest { id }, [Need::User, write(key, "")])
+        }),
+        Method::LeaseTimeToLive => {
+            let mut cases = each_lease(|id, key| {
+                let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+                harmless(request, [Need::User, read(key, "")])
+            });
+            let without_keys = pb::LeaseTimeToLiveRequest { id: 1, keys: false };
+            cases.push(harmless(without_keys, [Need::User]));
+            cases
+        }
+        Method::LeaseLeases => {
+            let needs: Vec<Need> = LEASES.iter().map(|(_, key)| read(key, "")).collect();
+            vec![harmless(pb::LeaseLeasesRequest {}, needs)]
+        }
+
+        Method::MemberAdd | Method::StandbyAdd | Method::PlaceAdd => {
+            vec![forbidden(
+                pb::MemberAddRequest { peer_ur_ls: urls(), is_learner: false },
+                [Need::Root],
+            )]
+        }
+        Method::MemberRemove => {
+            vec![harmless(pb::MemberRemoveRequest { id: ABSENT_MEMBER }, [Need::Root])]
+        }
+        Method::MemberUpdate => {
+            vec![harmless(
+                pb::MemberUpdateRequest { id: ABSENT_MEMBER, peer_ur_ls: urls() },
+                [Need::Root],
+            )]
+        }
+        Method::MemberPromote => {
+            vec![harmless(pb::MemberPromoteRequest { id: ABSENT_MEMBER }, [Need::Root])]
+        }
+        Method::MemberList => {
+            vec![harmless(pb::MemberListRequest { linearizable: true }, [Need::User])]
+        }
+
+        Method::Alarm => vec![
+            harmless(alarm(pb::alarm_request::AlarmAction::Get), [Need::User]),
+            harmless(alarm(pb::alarm_request::AlarmAction::Deactivate), [Need::Root]),
+            forbidden(alarm(pb::alarm_request::AlarmAction::Activate), [Need::Root]),
+        ],
+        Method::Status => vec![harmless(pb::StatusRequest {}, [Need::User])],
+        Method::Defragment => vec![harmless(pb::DefragmentRequest {}, [Need::Root])],
+        Method::Hash => vec![harmless(pb::HashRequest {}, [Need::Root])],
+        Method::HashKV => vec![harmless(pb::HashKvRequest { revision: 0 }, [Need::Root])],
+        Method::Snapshot => vec![harmless(pb::SnapshotRequest {}, [Need::Root])],
+        Method::MoveLeader => vec![forbidden(pb::MoveLeaderRequest { target_id: 5 }, [Need::Root])],
+        Method::Downgrade => {
+            let version = "3.6.0".to_owned();
+            vec![harmless(pb::DowngradeRequest { action: 0, version }, [Need::Root])]
+        }
+
+        Method::AuthEnable => vec![harmless(pb::AuthEnableRequest {}, [Need::Root])],
+        Method::AuthDisable => vec![forbidden(pb::AuthDisableRequest {}, [Need::Root])],
+        Method::AuthStatus => vec![harmless(pb::AuthStatusRequest {}, [Need::ValidToken])],
+        // Whoever logs in has no token yet, or an old one.
+        Method::Authenticate => {
+            let request =
+                pb::AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
+            vec![harmless(request, [])]
+        }
+        Method::UserAdd => {
+            let request =
+                pb::AuthUserAddRequest { name: absent(), ..pb::AuthUserAddRequest::default() };
+            vec![forbidden(request, [Need::Root])]
+        }
+        Method::UserGet => ["reader", "owner"]
+            .map(|name| {
+                let request = pb::AuthUserGetRequest { name: name.to_owned() };
+                harmless(request, [Need::UserNamed(name)])
+            })
+            .into(),
+        Method::UserList => vec![harmless(pb::AuthUserListRequest {}, [Need::Root])],
+        Method::UserDelete => {
+            vec![harmless(pb::AuthUserDeleteRequest { name: absent() }, [Need::Root])]
+        }
+        Method::UserChangePassword => {
+            let request = pb::AuthUserChangePasswordRequest {
+                name: absent(),
+                password: "new".to_owned(),
+                ..pb::AuthUserChangePasswordRequest::default()
+            };
+            vec![harmless(request, [Need::Root])]
+        }
+        Method::UserGrantRole => {
+            let request = pb::AuthUserGrantRoleRequest { user: absent(), role: absent() };
+            vec![harmless(request, [Need::Root])]
+        }
+        Method::UserRevokeRole => {
+            let request = pb::AuthUserRevokeRoleRequest { name: absent(), role: absent() };
+            vec![harmless(request, [Need::Root])]
+        }
+        Method::RoleAdd => vec![forbidden(pb::AuthRoleAddRequest { name: absent() }, [Need::Root])],
+        Method::RoleGet => ["reader", "owner"]
+            .map(|role| {
+                let request = pb::AuthRoleGetRequest { role: role.to_owned() };
+                harmless(request, [Need::RoleNamed(role)])
+            })
+            .into(),
+        Method::RoleList => vec![harmless(pb::AuthRoleListRequest {}, [Need::Root])],
+        Method::RoleDelete => {
+            vec![harmless(pb::AuthRoleDeleteRequest { role: absent() }, [Need::Root])]
+        }
+        Method::RoleGrantPermission => {
+            let perm = Permission { key: "k".into(), ..Permission::default() };
+            let request = pb::AuthRoleGrantPermissionRequest { name: absent(), perm: Some(perm) };
+            vec![harmless(request, [Need::Root])]
+        }
+        Method::RoleRevokePermission => {
+            let request = pb::AuthRoleRevokePermissionRequest {
+                role: absent(),
+                key: "k".into(),
+                ..pb::AuthRoleRevokePermissionRequest::default()
+            };
+            vec![harmless(request, [Need::Root])]
+        }
+
+        Method::Lock => each_name(|name| {
+            let request = v3lockpb::LockRequest { name: name.into(), lease: 2 };
+            forbidden(request, [write(name, ""), read(name, ""), write("c5", "")])
+        }),
+        Method::Unlock => each_name(|name| {
+            forbidden(v3lockpb::UnlockRequest { key: name.into() }, [write(name, "")])
+        }),
+
+        Method::Campaign => each_name(|name| {
+            let request = v3electionpb::CampaignRequest {
+                name: name.into(),
+                lease: 2,
+                ..v3electionpb::CampaignRequest::default()
+            };
+            forbidden(request, [write(name, ""), read(name, ""), write("c5", "")])
+        }),
+        Method::Proclaim => each_name(|name| {
+            let request =
+                v3electionpb::ProclaimRequest { leader: leader(name), value: Bytes::new() };
+            forbidden(request, [read(name, ""), write(name, ""), write("c5", "")])
+        }),
+        Method::Resign => each_name(|name| {
+            let request = v3electionpb::ResignRequest { leader: leader(name) };
+            forbidden(request, [read(name, ""), write(name, "")])
+        }),
+        Method::Leader => each_name(|name| {
+            forbidden(v3electionpb::LeaderRequest { name: name.into() }, [read(name, "")])
+        }),
+        Method::Observe => each_name(|name| {
+            forbidden(v3electionpb::LeaderRequest { name: name.into() }, [read(name, "")])
+        }),
+
+        // Probes have no token.
+        Method::HealthCheck | Method::HealthList | Method::HealthWatch => Vec::new(),
+
+        Method::BatchPut => each_pair(|one, other| {
+            let put = |key: &'static str| pb::PutRequest { key: key.into(), ..Default::default() };
+            let request = BatchPutRequest { puts: vec![put(one), put(other)], atomic: true };
+            harmless(request, [write(one, ""), write(other, "")])
+        }),
+        Method::BatchGet => each_pair(|one, other| {
+            let keys = vec![one.into(), other.into()];
+            let request = BatchGetRequest { keys, ..BatchGetRequest::default() };
+            harmless(request, [read(one, ""), read(other, "")])
+        }),
+        Method::BatchDelete => each_pair(|one, other| {
+            let request = BatchDeleteRequest { keys: vec![one.into(), other.into()], atomic: true };
+            forbidden(request, [write(one, ""), write(other, "")])
+        }),
+
+        // An empty request names no keyspace, so it changes nothing.
+        Method::KeyspaceCreate
+        | Method::KeyspaceList
+        | Method::KeyspaceGet
+        | Method::KeyspaceUpdate
+        | Method::KeyspaceDelete
+        | Method::KeyspaceRestoreBegin
+        | Method::KeyspaceRestorePart
+        | Method::KeyspaceRestoreFinish => vec![harmless((), [Need::Root])],
+
+        Method::RegionStatus | Method::MemberSetups | Method::UpgradeStatus => {
+            vec![harmless((), [Need::User])]
+        }
+        Method::ClientList | Method::UpgradeFinalize => vec![harmless((), [Need::Root])],
+        // No region is preferred, the member 0 does not exist, and the cluster has a leader.
+        Method::RegionPrefer | Method::MemberDemote | Method::Recover | Method::RepairAllow => {
+            vec![harmless((), [Need::Root])]
+        }
+    }
+}
+
+fn each_operation(select: fn(Request) -> Option<Bytes>) -> Vec<Case> {
+    let case = |(operation, needs, is_harmless)| {
+        select(operation).map(|request| Case { request, needs, is_harmless })
+    };
+    operations().into_iter().filter_map(case).collect()
 }
 
 fn watches() -> Vec<Case> {
@@ -187,244 +359,26 @@ fn watches() -> Vec<Case> {
     ranges().into_iter().map(watch).collect()
 }
 
-fn leases(method: &str) -> Option<Vec<Case>> {
-    let each = |case: fn(i64, &'static str) -> Case| {
-        LEASES.iter().map(|(id, key)| case(*id, key)).collect::<Vec<Case>>()
-    };
-    Some(match method {
-        "LeaseGrant" => vec![harmless(pb::LeaseGrantRequest { ttl: 100, id: 0 }, [Need::User])],
-        "LeaseRevoke" => {
-            each(|id, key| forbidden(pb::LeaseRevokeRequest { id }, [Need::User, write(key, "")]))
-        }
-        "LeaseKeepAlive" => {
-            each(|id, key| harmless(pb::LeaseKeepAliveRequest { id }, [Need::User, write(key, "")]))
-        }
-        "LeaseTimeToLive" => {
-            let mut cases = each(|id, key| {
-                let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-                harmless(request, [Need::User, read(key, "")])
-            });
-            let without_keys = pb::LeaseTimeToLiveRequest { id: 1, keys: false };
-            cases.push(harmless(without_keys, [Need::User]));
-            cases
-        }
-        "LeaseLeases" => {
-            let needs: Vec<Need> = LEASES.iter().map(|(_, key)| read(key, "")).collect();
-            vec![harmless(pb::LeaseLeasesRequest {}, needs)]
-        }
-        _ => return None,
-    })
-}
-
-fn members(method: &str) -> Option<Vec<Case>> {
-    let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
-    const ABSENT: u64 = 5;
-    Some(vec![match method {
-        "MemberAdd" => {
-            forbidden(pb::MemberAddRequest { peer_ur_ls, is_learner: false }, [Need::Root])
-        }
-        "MemberRemove" => harmless(pb::MemberRemoveRequest { id: ABSENT }, [Need::Root]),
-        "MemberUpdate" => {
-            harmless(pb::MemberUpdateRequest { id: ABSENT, peer_ur_ls }, [Need::Root])
-        }
-        "MemberPromote" => harmless(pb::MemberPromoteRequest { id: ABSENT }, [Need::Root]),
-        "MemberList" => harmless(pb::MemberListRequest { linearizable: true }, [Need::User]),
-        _ => return None,
-    }])
-}
-
-fn maintenance(method: &str) -> Option<Vec<Case>> {
-    let alarm = |action: pb::alarm_request::AlarmAction| pb::AlarmRequest {
-        action: action.into(),
-        member_id: 0,
-        alarm: pb::AlarmType::Nospace.into(),
-    };
-    Some(match method {
-        "Alarm" => vec![
-            harmless(alarm(pb::alarm_request::AlarmAction::Get), [Need::User]),
-            harmless(alarm(pb::alarm_request::AlarmAction::Deactivate), [Need::Root]),
-            forbidden(alarm(pb::alarm_request::AlarmAction::Activate), [Need::Root]),
-        ],
-        "Status" => vec![harmless(pb::StatusRequest {}, [Need::User])],
-        "Defragment" => vec![harmless(pb::DefragmentRequest {}, [Need::Root])],
-        "Hash" => vec![harmless(pb::HashRequest {}, [Need::Root])],
-        "HashKV" => vec![harmless(pb::HashKvRequest { revision: 0 }, [Need::Root])],
-        "Snapshot" => vec![harmless(pb::SnapshotRequest {}, [Need::Root])],
-        "MoveLeader" => vec![forbidden(pb::MoveLeaderRequest { target_id: 5 }, [Need::Root])],
-        "Downgrade" => {
-            let version = "3.6.0".to_owned();
-            vec![harmless(pb::DowngradeRequest { action: 0, version }, [Need::Root])]
-        }
-        _ => return None,
-    })
-}
-
-fn auth(method: &str) -> Option<Vec<Case>> {
-    let absent = || "absent".to_owned();
-    Some(match method {
-        "AuthEnable" => vec![harmless(pb::AuthEnableRequest {}, [Need::Root])],
-        "AuthDisable" => vec![forbidden(pb::AuthDisableRequest {}, [Need::Root])],
-        "AuthStatus" => vec![harmless(pb::AuthStatusRequest {}, [Need::ValidToken])],
-        // Whoever logs in has no token yet, or an old one.
-        "Authenticate" => {
-            let request =
-                pb::AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
-            vec![harmless(request, [])]
-        }
-        "UserAdd" => {
-            let request =
-                pb::AuthUserAddRequest { name: absent(), ..pb::AuthUserAddRequest::default() };
-            vec![forbidden(request, [Need::Root])]
-        }
-        "UserGet" => ["reader", "owner"]
-            .map(|name| {
-                let request = pb::AuthUserGetRequest { name: name.to_owned() };
-                harmless(request, [Need::UserNamed(name)])
-            })
-            .into(),
-        "UserList" => vec![harmless(pb::AuthUserListRequest {}, [Need::Root])],
-        "UserDelete" => {
-            vec![harmless(pb::AuthUserDeleteRequest { name: absent() }, [Need::Root])]
-        }
-        "UserChangePassword" => {
-            let request = pb::AuthUserChangePasswordRequest {
-                name: absent(),
-                password: "new".to_owned(),
-                ..pb::AuthUserChangePasswordRequest::default()
-            };
-            vec![harmless(request, [Need::Root])]
-        }
-        "UserGrantRole" => {
-            let request = pb::AuthUserGrantRoleRequest { user: absent(), role: absent() };
-            vec![harmless(request, [Need::Root])]
-        }
-        "UserRevokeRole" => {
-            let request = pb::AuthUserRevokeRoleRequest { name: absent(), role: absent() };
-            vec![harmless(request, [Need::Root])]
-        }
-        "RoleAdd" => vec![forbidden(pb::AuthRoleAddRequest { name: absent() }, [Need::Root])],
-        "RoleGet" => ["reader", "owner"]
-            .map(|role| {
-                let request = pb::AuthRoleGetRequest { role: role.to_owned() };
-                harmless(request, [Need::RoleNamed(role)])
-            })
-            .into(),
-        "RoleList" => vec![harmless(pb::AuthRoleListRequest {}, [Need::Root])],
-        "RoleDelete" => {
-            vec![harmless(pb::AuthRoleDeleteRequest { role: absent() }, [Need::Root])]
-        }
-        "RoleGrantPermission" => {
-            let perm = Permission { key: "k".into(), ..Permission::default() };
-            let request = pb::AuthRoleGrantPermissionRequest { name: absent(), perm: Some(perm) };
-            vec![harmless(request, [Need::Root])]
-        }
-        "RoleRevokePermission" => {
-            let request = pb::AuthRoleRevokePermissionRequest {
-                role: absent(),
-                key: "k".into(),
-                ..pb::AuthRoleRevokePermissionRequest::default()
-            };
-            vec![harmless(request, [Need::Root])]
-        }
-        _ => return None,
-    })
+fn each_lease(case: fn(i64, &'static str) -> Case) -> Vec<Case> {
+    LEASES.iter().map(|(id, key)| case(*id, key)).collect()
 }
 
 /// Each with one key that many callers may read or write, and another one.
-/// An empty request names no keyspace, so it changes nothing.
-fn keyspaces(method: &str) -> Option<Vec<Case>> {
-    method.starts_with("Keyspace").then(|| vec![harmless((), [Need::Root])])
-}
-
-fn regions(method: &str) -> Option<Vec<Case>> {
-    let standby =
-        pb::MemberAddRequest { peer_ur_ls: vec!["http://127.0.0.1:1".into()], is_learner: false };
-    Some(match method {
-        "RegionStatus" | "MemberSetups" => vec![harmless((), [Need::User])],
-        // No region is preferred, the member 0 does not exist, and the cluster has a leader.
-        "RegionPrefer" | "MemberDemote" | "Recover" => vec![harmless((), [Need::Root])],
-        "StandbyAdd" | "PlaceAdd" => vec![forbidden(standby, [Need::Root])],
-        _ => return None,
-    })
-}
-
-fn upgrades(method: &str) -> Option<Vec<Case>> {
-    Some(match method {
-        "UpgradeStatus" => vec![harmless(UpgradeStatusRequest {}, [Need::User])],
-        "UpgradeFinalize" => vec![harmless(UpgradeFinalizeRequest {}, [Need::Root])],
-        _ => return None,
-    })
-}
-
-fn batches(method: &str) -> Option<Vec<Case>> {
+fn each_pair(case: fn(&'static str, &'static str) -> Case) -> Vec<Case> {
     let pairs = [("a1", "b1"), ("b1", "c1"), ("c1", "d"), ("d", "d1")];
-    let each = |case: fn(&'static str, &'static str) -> Case| {
-        pairs.iter().map(|(one, other)| case(one, other)).collect()
-    };
-    Some(match method {
-        "BatchPut" => each(|one, other| {
-            let put = |key: &'static str| pb::PutRequest { key: key.into(), ..Default::default() };
-            let request = BatchPutRequest { puts: vec![put(one), put(other)], atomic: true };
-            harmless(request, [write(one, ""), write(other, "")])
-        }),
-        "BatchGet" => each(|one, other| {
-            let keys = vec![one.into(), other.into()];
-            let request = BatchGetRequest { keys, ..BatchGetRequest::default() };
-            harmless(request, [read(one, ""), read(other, "")])
-        }),
-        "BatchDelete" => each(|one, other| {
-            let request = BatchDeleteRequest { keys: vec![one.into(), other.into()], atomic: true };
-            forbidden(request, [write(one, ""), write(other, "")])
-        }),
-        _ => return None,
-    })
+    pairs.map(|(one, other)| case(one, other)).into()
 }
 
-/// A lock is a key under its name, attached to the lease.
-fn locks(method: &str) -> Option<Vec<Case>> {
-    let each = |case: fn(&'static str) -> Case| ["a1", "b1", "d1"].map(case).into();
-    Some(match method {
-        "Lock" => each(|name| {
-            let request = v3lockpb::LockRequest { name: name.into(), lease: 2 };
-            forbidden(request, [write(name, ""), read(name, ""), write("c5", "")])
-        }),
-        "Unlock" => {
-            each(|name| forbidden(v3lockpb::UnlockRequest { key: name.into() }, [write(name, "")]))
-        }
-        _ => return None,
-    })
+/// A lock or an election is a key under its name, attached to the lease.
+fn each_name(case: fn(&'static str) -> Case) -> Vec<Case> {
+    ["a1", "b1", "d1"].map(case).into()
 }
 
-fn elections(method: &str) -> Option<Vec<Case>> {
-    fn leader(name: &'static str) -> Option<v3electionpb::LeaderKey> {
-        let (key, name) = (Bytes::from(name), Bytes::from(name));
-        Some(v3electionpb::LeaderKey { name, key, rev: 1, lease: 2 })
-    }
-    let each = |case: fn(&'static str) -> Case| ["a1", "b1", "d1"].map(case).into();
-    Some(match method {
-        "Campaign" => each(|name| {
-            let request = v3electionpb::CampaignRequest {
-                name: name.into(),
-                lease: 2,
-                ..v3electionpb::CampaignRequest::default()
-            };
-            forbidden(request, [write(name, ""), read(name, ""), write("c5", "")])
-        }),
-        "Proclaim" => each(|name| {
-            let request =
-                v3electionpb::ProclaimRequest { leader: leader(name), value: Bytes::new() };
-            forbidden(request, [read(name, ""), write(name, ""), write("c5", "")])
-        }),
-        "Resign" => each(|name| {
-            let request = v3electionpb::ResignRequest { leader: leader(name) };
-            forbidden(request, [read(name, ""), write(name, "")])
-        }),
-        "Leader" => each(|name| {
-            forbidden(v3electionpb::LeaderRequest { name: name.into() }, [read(name, "")])
-        }),
-        "Observe" => each(|name| {
-            forbidden(v3electionpb::LeaderRequest { name: name.into() }, [read(name, "")])
-        }),
-        _ => return None,
-    })
+fn alarm(action: pb::alarm_request::AlarmAction) -> pb::AlarmRequest {
+    pb::AlarmRequest { action: action.into(), member_id: 0, alarm: pb::AlarmType::Nospace.into() }
+}
+
+fn leader(name: &'static str) -> Option<v3electionpb::LeaderKey> {
+    let (key, name) = (Bytes::from(name), Bytes::from(name));
+    Some(v3electionpb::LeaderKey { name, key, rev: 1, lease: 2 })
 }
