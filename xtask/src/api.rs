@@ -1,16 +1,19 @@
-//! Writes the calls into `docs/api.md`: `cargo xtask api`.
+//! Writes the calls into `docs/api.md`, and those that wait into the alerts: `cargo xtask api`.
 //!
 //! ```text
-//! crates/client/metastore-proto/proto  messages, fields, comments ─┐
-//! api/calls.txt                 permissions, examples ──────┼─▶ docs/api.md, between its two markers
-//! crates/server/api/src/error.rs       codes of the errors ────────┘
+//! metastore-proto/proto         messages, fields, comments ─┐
+//! api/calls.txt                 permissions, examples ──────┼─▶ docs/api.md, between its markers
+//! api/src/error.rs              codes of the errors ────────┤
+//! metastore-proto/src/calls.rs  paths of the gateway ───────┘
+//!                               methods that wait ────────────▶ deploy/helm/alerts.yaml
 //! ```
 //!
-//! A test fails if the page is not up to date, or if a call is missing in `calls.txt`. The tests of the pages run the
-//! examples.
+//! A test fails if a file is not up to date, or if a call is missing in `calls.txt`. The tests of
+//! the pages run the examples.
 
 mod calls;
 mod proto;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -20,10 +23,13 @@ use anyhow::{Context as _, ensure};
 
 use calls::Call;
 use proto::{Field, Message, Method, Part, Schema};
+use table::Row;
 
 const PAGE: &str = "docs/api.md";
 const BEGIN: &str = "<!-- calls: cargo xtask api -->\n";
 const END: &str = "<!-- end of calls -->\n";
+const ALERTS: &str = "deploy/helm/alerts.yaml";
+const FILTER: &str = "grpc_method!~\"";
 /// The width of the manual's pages.
 const COLUMNS_MAX: usize = 140;
 /// In the order of the page's imports, so that the messages of keys come first.
@@ -42,15 +48,34 @@ const PROTO_FILES: [&str; 12] = [
     "health",
 ];
 
-/// Updates the page.
+/// Updates the files.
 pub(crate) fn write(root: &Path) -> anyhow::Result<bool> {
-    std::fs::write(root.join(PAGE), page(root)?).context(PAGE)?;
+    for (path, text) in files(root)? {
+        std::fs::write(root.join(path), text).context(path)?;
+    }
     Ok(true)
 }
 
-/// The page with its present text before and after the calls.
-fn page(root: &Path) -> anyhow::Result<String> {
+/// The path of each file, and the text that it should have.
+fn files(root: &Path) -> anyhow::Result<[(&'static str, String); 2]> {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).context(path.to_owned());
+    let source = read("crates/client/metastore-proto/src/calls.rs")?;
+    let rows = table::parse(&source)?;
+
+    Ok([(PAGE, page(read, &rows)?), (ALERTS, alerts(&read(ALERTS)?, &rows)?)])
+}
+
+/// The alert on slow requests leaves out the methods that wait on purpose.
+fn alerts(old: &str, rows: &[Row]) -> anyhow::Result<String> {
+    let (before, rest) = old.split_once(FILTER).context("the filter of methods is missing")?;
+    let (_, after) = rest.split_once('"').context("the filter of methods has no end")?;
+
+    let waiting: Vec<_> = rows.iter().filter(|row| row.waits).map(|row| row.name).collect();
+    Ok([before, FILTER, &waiting.join("|"), "\"", after].concat())
+}
+
+/// The page with its present text before and after the calls.
+fn page(read: impl Fn(&str) -> anyhow::Result<String>, rows: &[Row]) -> anyhow::Result<String> {
     let mut schema = Schema::default();
     for file in PROTO_FILES {
         let path = format!("crates/client/metastore-proto/proto/{file}.proto");
@@ -61,7 +86,7 @@ fn page(root: &Path) -> anyhow::Result<String> {
     let old = read(PAGE)?;
     let (before, rest) = old.split_once(BEGIN).context("the first marker is missing")?;
     let (_, after) = rest.split_once(END).context("the second marker is missing")?;
-    Ok([before, BEGIN, &render(&schema, &calls, &codes)?, END, after].concat())
+    Ok([before, BEGIN, &render(&schema, rows, &calls, &codes)?, END, after].concat())
 }
 
 /// The code of each text, from lines such as `NoLeader = Unavailable, "etcdserver: no leader";`.
@@ -76,6 +101,7 @@ fn error_codes(source: &str) -> BTreeMap<String, String> {
 
 fn render(
     schema: &Schema,
+    rows: &[Row],
     calls: &[Call],
     codes: &BTreeMap<String, String>,
 ) -> anyhow::Result<String> {
@@ -88,13 +114,15 @@ fn render(
     let mut service = "";
     let mut shown = BTreeSet::new();
     for call in calls {
-        let (own_service, _) = call.name.split_once('.').context("service.call")?;
+        let (own_service, name) = call.name.split_once('.').context("service.call")?;
+        let row = rows.iter().find(|row| row.service == own_service && row.name == name);
+        let row = row.with_context(|| format!("{} has no row in the table of calls", call.name))?;
         if service != own_service {
             service = own_service;
             let about = schema.services.get(service).context("a service")?;
             write!(page, "\n## {service}\n\n{}", wrapped(about, ""))?;
         }
-        write_call(&mut page, schema, call, codes, &mut shown)
+        write_call(&mut page, schema, row, call, codes, &mut shown)
             .with_context(|| call.name.clone())?;
     }
     page.push_str("\n## Messages\n");
@@ -113,12 +141,13 @@ fn render(
 fn write_call(
     page: &mut String,
     schema: &Schema,
+    row: &Row,
     call: &Call,
     codes: &BTreeMap<String, String>,
     shown: &mut BTreeSet<String>,
 ) -> anyhow::Result<()> {
     let Method { comment, request, response } = &schema.methods[&call.name];
-    let path = if call.path.is_empty() { "gRPC only" } else { &format!("`POST {}`", call.path) };
+    let path = row.gateway_path.map_or("gRPC only".to_owned(), |path| format!("`POST /v3/{path}`"));
     let about = format!("{comment} {path}. Permission: {}.", call.permission);
     write!(page, "\n### {}\n\n{}\n", call.name, wrapped(about.trim_start(), ""))?;
     for Part { message: name, is_stream } in [request, response] {
@@ -205,11 +234,12 @@ fn long_lines_break_outside_backticks() {
 }
 
 #[test]
-fn the_page_is_up_to_date() {
+fn the_page_and_the_alerts_are_up_to_date() {
     let root = crate::root();
-    let old = std::fs::read_to_string(root.join(PAGE)).expect("the page");
-    let new = page(&root).expect("a page");
-    assert!(old == new, "{PAGE} is not up to date: run `cargo xtask api`");
+    for (path, new) in files(&root).expect("their texts") {
+        let old = std::fs::read_to_string(root.join(path)).expect("the file");
+        assert!(old == new, "{path} is not up to date: run `cargo xtask api`");
+    }
 }
 
 #[test]
@@ -217,6 +247,6 @@ fn a_call_without_a_description_is_an_error() {
     let mut schema = Schema::default();
     let text = "// Keys.\nservice KV {\n  rpc Put(PutRequest) returns (PutResponse) {}\n}\n";
     schema.read("kv.proto", text).expect("a valid file");
-    let error = render(&schema, &[], &BTreeMap::new()).expect_err("Put is missing");
+    let error = render(&schema, &[], &[], &BTreeMap::new()).expect_err("Put is missing");
     assert!(error.to_string().contains("KV.Put"), "{error}");
 }

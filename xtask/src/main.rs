@@ -16,7 +16,7 @@
 //! | `ci` | `lint`, then `test-full` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates `compat/coverage.txt` |
-//! | `api` | updates the calls in `docs/api.md` |
+//! | `api` | updates the calls in `docs/api.md` and in the alerts |
 //! | `proto` | updates the generated code of `metastore-proto` |
 //! | `conformance` | runs etcd's own end-to-end tests: `--package P --engine E --etcd --own-etcdctl --etcdctl PATH NAME…` |
 //! | `dist`, `image` | pack a release, or only its image |

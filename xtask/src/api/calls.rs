@@ -7,8 +7,6 @@ use anyhow::{Context as _, bail};
 pub(super) struct Call {
     /// `KV.Put`
     pub(super) name: String,
-    /// The path of its JSON form; empty if there is none.
-    pub(super) path: String,
     pub(super) permission: String,
     pub(super) errors: Vec<String>,
     /// A paragraph before the example; empty if there is none.
@@ -24,9 +22,8 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Call>> {
 
 fn parse_call(entry: &str) -> anyhow::Result<Call> {
     let mut lines = entry.trim_end().lines();
-    let first = lines.next().context("an empty entry")?;
-    let (name, path) = first.split_once(' ').unwrap_or((first, ""));
-    let mut call = Call { name: name.to_owned(), path: path.to_owned(), ..Call::default() };
+    let name = lines.next().context("an empty entry")?;
+    let mut call = Call { name: name.to_owned(), ..Call::default() };
     for line in lines {
         if !call.example.is_empty() || line.starts_with("$ ") {
             call.example += line;
@@ -46,9 +43,8 @@ fn parse_call(entry: &str) -> anyhow::Result<Call> {
 
 #[test]
 fn an_entry_has_errors_and_an_example() {
-    let text = "… output\n\nKV.Put /v3/kv/put\npermission write\nerror no\nnote See.\n$ put a 1\nOK\n\nHealth.Check\npermission everybody\n";
+    let text = "… output\n\nKV.Put\npermission write\nerror no\nnote See.\n$ put a 1\nOK\n\nHealth.Check\npermission everybody\n";
     let calls = parse(text).expect("well formed");
-    assert_eq!(calls[0].path, "/v3/kv/put");
     assert_eq!(calls[0].errors, ["no"]);
     assert_eq!(calls[0].note, "See.");
     assert_eq!(calls[0].example, "$ put a 1\nOK\n");

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::until;
-use metastore_proto::calls::{Method, Property};
 use testkit::finished::run;
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
@@ -141,14 +140,6 @@ fn texts_in_code(path: &Path) -> String {
     let lines = source.lines().take_while(|line| !["#[test]", "mod tests {"].contains(line));
     let texts = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
     texts.flat_map(|text| [text, "\n"]).collect()
-}
-
-#[test]
-fn the_alert_on_slow_requests_leaves_out_the_methods_that_wait() {
-    let waiting: Vec<_> = Method::with(Property::Waits).map(Method::name).collect();
-    let filter = format!("grpc_method!~\"{}\"", waiting.join("|"));
-
-    assert!(read("deploy/prometheus/alerts.yaml").contains(&filter), "it lacks {filter}");
 }
 
 fn metric_names(text: &str) -> BTreeSet<&str> {
