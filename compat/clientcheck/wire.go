@@ -92,7 +92,7 @@ func playWire(s *stage) {
 	call("the key twice", path, frame(0, []byte{0x0a, 1, 'a', 0x0a, 1, 'b'}))
 	call("an overlong varint", path, frame(0, []byte{0x0a, 1, 'a', 0x18, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01}))
 	call("a long time", path, get, "grpc-timeout", "99999999H")
-	call("client version", path, get, "client-api-version", "3.7.3")
+	call("client version", path, get, "client-api-version", "3.7.5")
 	call("client version that is no text", path, get, "client-api-version", "\xff\xfe")
 	call("client version from the future", path, get, "client-api-version", "99")
 	call("a stream's client version that is no text", "/etcdserverpb.Watch/Watch", nil, "client-api-version", "\xff")

@@ -18,7 +18,7 @@ description: |-
 depends:
   - metastore (>= ${DEB_VERSION})
   - passwd
-provides: [etcd-server (= 3.7.3)]
+provides: [etcd-server (= 3.7.5)]
 conflicts: [etcd-server]
 replaces: [etcd-server]
 

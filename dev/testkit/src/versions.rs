@@ -80,7 +80,7 @@ mod tests {
             ("3.7.0", "3.7.0"),
         ];
         let responses = stages.map(|(cluster, storage)| {
-            json!({"etcdserver": "3.7.3", "etcdcluster": cluster, "storage": storage})
+            json!({"etcdserver": "3.7.5", "etcdcluster": cluster, "storage": storage})
         });
         assert_eq!(responses_read(&[], responses.to_vec()), 5);
         assert_eq!(responses_read(&["--backend-batch-interval=1h"], responses.to_vec()), 3);

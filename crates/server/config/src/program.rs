@@ -4,7 +4,7 @@
 //! output of `--version` and the log then have etcd's format.
 
 /// The version of etcd whose API is served. Clients parse it: three numbers, nothing else.
-pub const ETCD_VERSION: &str = "3.7.3";
+pub const ETCD_VERSION: &str = "3.7.5";
 
 pub const METASTORE_VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::complete;
 
 /// The version of etcdctl whose commands these are.
-const ETCDCTL_VERSION: &str = "3.7.3";
+const ETCDCTL_VERSION: &str = "3.7.5";
 const API_VERSION: &str = "3.7";
 
 /// Prints a script that completes commands, flags, keys and members in a shell.

@@ -52,7 +52,7 @@ fn ill(reason: &str) -> (u16, String) {
 async fn version_names_program_cluster_and_storage() {
     let (head, body) = ask(&TestServer::start().await, "GET", "/version").await;
     assert_eq!(head.headers()["content-type"], "application/json");
-    assert_eq!(body, r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#);
+    assert_eq!(body, r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#);
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn other_members_learn_who_is_in_the_cluster() {
     assert!(["}]\n", ",\"directory\":}]\n"].contains(&rest.as_str()), "{body}");
     assert_eq!(answer(peers(), "POST", "/members").await.0.status(), 405);
     assert_eq!(answer(peers(), "GET", "/health").await.0.status(), 404);
-    let version = r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
+    let version = r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
     assert_eq!(answer(peers(), "GET", "/version").await.1, version);
 }
 

@@ -260,7 +260,7 @@ fn the_defaults_are_those_of_etcd() {
     assert!(config.log.sync);
     assert_eq!((config.logging.levels, config.logging.format), (LogLevel::Info.into(), None));
     assert_eq!(config.logging.outputs, [LogOutput::Stderr]);
-    // As the log of etcd 3.7.3 shows them when it is started without settings.
+    // As the log of etcd 3.7.5 shows them when it is started without settings.
     let bootstrap = config.initial_cluster.bootstrap().expect("a cluster of one");
     assert_eq!(bootstrap.member_id.0, 0x8e9e_05c5_2164_694d);
     assert_eq!(bootstrap.cluster_id.0, 0xcdf8_1819_4e3a_8c32);
@@ -443,7 +443,7 @@ fn the_version_has_the_format_of_the_program_that_was_started() {
     };
     let stdout = program.version_text("0a1b");
     let lines: Vec<&str> = stdout.lines().collect();
-    assert_eq!((lines.len(), lines[0]), (4, "etcd Version: 3.7.3"));
+    assert_eq!((lines.len(), lines[0]), (4, "etcd Version: 3.7.5"));
     for (line, start) in
         lines.iter().zip(["etcd V", "Git SHA: 0a1b", "Go Version: ", "Go OS/Arch: linux/"])
     {
@@ -454,7 +454,7 @@ fn the_version_has_the_format_of_the_program_that_was_started() {
     };
     let stdout = program.version_text("0a1b");
     assert!(stdout.starts_with("metastore Version: 0."), "{stdout}");
-    assert!(stdout.contains("\netcd API Version: 3.7.3\n"), "{stdout}");
+    assert!(stdout.contains("\netcd API Version: 3.7.5\n"), "{stdout}");
 }
 
 #[test]

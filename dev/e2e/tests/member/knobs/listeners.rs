@@ -29,7 +29,7 @@ fn get_by_name(port: u16, host: &str, path: &str, headers: &str) -> (u16, String
 }
 
 const NOT_FOUND: &str = "404 page not found\n";
-const VERSION: &str = r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
+const VERSION: &str = r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
 const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
 
 fn is(status: u16, body: &str) -> (u16, String) {

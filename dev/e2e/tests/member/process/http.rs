@@ -7,7 +7,7 @@ use testkit::http1::{get, send};
 #[test]
 fn versions_and_health_have_the_format_of_etcd() {
     let mut member = Member::start(&[]);
-    let version = r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
+    let version = r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
     let healthy = r#"{"health":"true","reason":""}"#;
     for (path, body) in [
         ("/version", version),

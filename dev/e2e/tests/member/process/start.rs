@@ -20,7 +20,7 @@ fn help_and_version_exit_with_code_0() {
     let etcd = as_etcd(folder.path());
     for (program, argument, first) in [
         (metastore(), "--version", "metastore Version: "),
-        (&etcd, "--version", "etcd Version: 3.7.3"),
+        (&etcd, "--version", "etcd Version: 3.7.5"),
         (metastore(), "--help", "Member:"),
         (&etcd, "-h", "Member:"),
     ] {

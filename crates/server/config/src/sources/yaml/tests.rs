@@ -1,4 +1,4 @@
-//! The expected values are those that etcd 3.7.3 reads from the same texts.
+//! The expected values are those that etcd 3.7.5 reads from the same texts.
 
 use super::{Node, read};
 
