@@ -21,6 +21,7 @@ pub mod repair;
 pub mod replay;
 pub mod request_ids;
 pub mod roster;
+pub mod save_schedule;
 pub mod snapshots;
 pub mod upgrade;
 pub mod wal;
