@@ -332,7 +332,7 @@ impl ApplierLoop {
         let reader = state.reader();
         // A view does not contain what is applied and not published.
         let published = reader.published();
-        let export = self.outputs.state_saver.export(published.size);
+        let export = self.outputs.state_saver.engine().saving.export(published.size);
         if export.is_some_and(|export| self.outputs.peers.offer_files(export)) {
             return Ok(());
         }
@@ -369,7 +369,7 @@ impl ApplierLoop {
         };
         // Files of RocksDB are taken over at once.
         meter.loaded(u64::MAX);
-        self.outputs.state_saver.replace(installed.save_method);
+        self.outputs.state_saver.replace(installed.controls);
         self.inbox.push_back(ApplierInput::Install(ReceivedSnapshot(installed.engine)));
         self.run_applier(now)?;
         self.installer.record_progress(self.applier.state());
@@ -452,13 +452,13 @@ impl ApplierLoop {
             let shares = self.outputs.pressure.admission.shares();
             self.outputs.streams.set_shares(&shares);
             self.applier.limit_rings(shares.old_trees);
-            self.outputs.state_saver.fit_into(shares.limit.unwrap_or(u64::MAX));
+            self.outputs.state_saver.engine().memory.fit_into(shares.limit.unwrap_or(u64::MAX));
             self.outputs.streams.update_metrics();
             pressure::free(self.applier.take_unused_trees());
-            if let Some(damage) = self.outputs.state_saver.damage() {
+            if let Some(damage) = self.outputs.state_saver.engine().upkeep.damage() {
                 self.status.engine_damage.send_replace(Some(damage.clone()));
             }
-        } else if self.outputs.state_saver.is_room_check_due() {
+        } else if self.outputs.state_saver.is_disk_check_due() {
             self.check_free_space();
         }
         self.outputs.pressure.relieve(now, self.disk_planner.room_bytes());

@@ -1,11 +1,11 @@
-//! Opens the engine that the configuration names, with the [`SaveMethod`] that saves its state.
+//! Opens the engine that the configuration names, with its [`EngineControls`].
 //!
 //! | engine | where its state is after the process has ended | saved by |
 //! |---|---|---|
 //! | memory | in a snapshot file and the log after it | writing the next snapshot file |
 //! | rocksdb | in its own files and the log after their flush | flushing |
 //!
-//! Only this file knows which engine is in use. The rest of the member has an [`Engine`] and a [`SaveMethod`].
+//! Only this file knows which engine is in use. The rest of the member has an [`Engine`] and its controls.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use storage::files::FileError;
 use storage::read_back::Damage;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
-use super::save_method::SaveMethod;
+use super::engine_controls::EngineControls;
 use super::snapshot_method::SnapshotMethod;
 use crate::capacity::{Capacity, DataSize};
 
@@ -37,8 +37,7 @@ pub(crate) const SNAPSHOT_READ_BYTES: usize = 1 << 20;
 /// An engine with what the data directory held for it.
 pub struct OpenEngine {
     pub engine: Box<dyn Engine>,
-    /// Saves its state.
-    pub save_method: Arc<dyn SaveMethod>,
+    pub controls: EngineControls,
     /// The last entry of the state that is used if the one in the engine cannot be read the next time.
     pub older: Option<EntryId>,
     /// Snapshots that cannot be read: to be renamed once the log is found to reach back far enough
@@ -101,20 +100,20 @@ pub(crate) fn read(config: &Config, data_dir: &Arc<DataDir>) -> Result<OpenEngin
 
 /// An engine without data, whatever the files hold.
 pub(crate) fn empty(config: &Config, data_dir: &Arc<DataDir>) -> Result<OpenEngine> {
-    let save_method: Arc<dyn SaveMethod> = match config.engine {
-        config::Engine::Memory => Arc::new(SnapshotMethod::new(
+    let controls = match config.engine {
+        config::Engine::Memory => EngineControls::of(Arc::new(SnapshotMethod::new(
             Arc::new(SnapshotFiles::of(data_dir)?),
             data_dir.stamp().cluster,
             config.log.snapshot_after_bytes,
-        )),
+        ))),
         #[cfg(feature = "rocksdb")]
-        config::Engine::RocksDb => Arc::new(super::unused_files::UnusedFiles {
+        config::Engine::RocksDb => EngineControls::of(Arc::new(super::unused_files::UnusedFiles {
             data_dir: Arc::clone(data_dir),
             reserve_bytes: super::flush_method::reserve_bytes(config),
-        }),
+        })),
     };
     let engine = Box::new(MemoryEngine::new());
-    Ok(OpenEngine { engine, save_method, older: None, damaged: Vec::new() })
+    Ok(OpenEngine { engine, controls, older: None, damaged: Vec::new() })
 }
 
 /// Reads the files to their ends, and changes none. Returns the damaged snapshot files, which a
@@ -127,7 +126,7 @@ pub fn verify(config: &Config, data_dir: &Arc<DataDir>) -> Result<Vec<Damage>> {
     if config.engine == config::Engine::RocksDb {
         rocks::read(config, data_dir)?.map_or(Ok(()), |engine| engine.verify())?;
     }
-    empty(config, data_dir)?.save_method.read_back(&mut |_| ControlFlow::Continue(()))
+    empty(config, data_dir)?.controls.upkeep.read_back(&mut |_| ControlFlow::Continue(()))
 }
 
 /// Replaces the state of the engine by snapshots that other members have sent.
@@ -245,8 +244,9 @@ fn install_memory(
     loaded?;
     capacity.check(DataSize::of(&*engine.view()))?;
     let log_bytes_min = config.log.snapshot_after_bytes;
-    let save_method = Arc::new(SnapshotMethod::new(Arc::new(files), cluster, log_bytes_min));
-    Ok(OpenEngine { engine, save_method, older: None, damaged: Vec::new() })
+    let method = SnapshotMethod::new(Arc::new(files), cluster, log_bytes_min);
+    let controls = EngineControls::of(Arc::new(method));
+    Ok(OpenEngine { engine, controls, older: None, damaged: Vec::new() })
 }
 
 /// See [`load`].
@@ -277,7 +277,8 @@ fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
     let cluster = data_dir.stamp().cluster;
     let snapshots = Arc::new(SnapshotFiles::of(data_dir)?);
     let log_bytes_min = config.log.snapshot_after_bytes;
-    let save_method = Arc::new(SnapshotMethod::new(Arc::clone(&snapshots), cluster, log_bytes_min));
+    let method = SnapshotMethod::new(Arc::clone(&snapshots), cluster, log_bytes_min);
+    let controls = EngineControls::of(Arc::new(method));
     let mut damaged = Vec::new();
     let mut names = snapshots.list()?.into_iter();
     while let Some(name) = names.next() {
@@ -294,7 +295,7 @@ fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
                     index: name.index,
                     term: name.term,
                 });
-                return Ok(OpenEngine { save_method, engine, older: Some(older), damaged });
+                return Ok(OpenEngine { controls, engine, older: Some(older), damaged });
             }
             Err(error) => {
                 let error = anyhow::Error::new(error);
@@ -304,7 +305,7 @@ fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
             }
         }
     }
-    Ok(OpenEngine { save_method, engine: Box::new(MemoryEngine::new()), older: None, damaged })
+    Ok(OpenEngine { controls, engine: Box::new(MemoryEngine::new()), older: None, damaged })
 }
 
 #[cfg(feature = "rocksdb")]
@@ -321,7 +322,7 @@ pub(crate) mod rocks {
     use storage::snapshots::SnapshotFiles;
     use telemetry::metrics::METRICS;
 
-    use super::OpenEngine;
+    use super::{EngineControls, OpenEngine};
     use crate::applier::flush_method::FlushMethod;
 
     pub(crate) fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
@@ -413,8 +414,9 @@ pub(crate) mod rocks {
 
     fn open_in(config: &Config, data_dir: &DataDir, path: PathBuf) -> Result<OpenEngine> {
         let engine = open_engine(config, data_dir, &path)?;
-        let save_method = Arc::new(FlushMethod::new(engine.flusher(), config, path));
-        METRICS.data.engine.set_engine(Arc::<FlushMethod>::downgrade(&save_method));
-        Ok(OpenEngine { engine: Box::new(engine), save_method, older: None, damaged: Vec::new() })
+        let method = Arc::new(FlushMethod::new(engine.flusher(), config, path));
+        METRICS.data.engine.set_engine(Arc::<FlushMethod>::downgrade(&method));
+        let controls = EngineControls::of(method);
+        Ok(OpenEngine { engine: Box::new(engine), controls, older: None, damaged: Vec::new() })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
 use config::Config;
+use replication::save_schedule::SaveKind;
 use state::LogIndex;
 use state::engine::EngineError;
 use storage::read_back::{Damage, Pace};
@@ -14,19 +15,15 @@ use storage::volume::{Reserve, Volume};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
 
-use super::save_method::{AppliedState, SaveMethod};
+use super::engine_controls::{AppliedState, DiskNeeds, MemoryUse, SaveMethod, Upkeep};
 use crate::capacity::DataSize;
 use crate::requests::messages::SavedState;
-
-/// Deleted versions in the memory of RocksDB before it is flushed. Readers of the history skip each of them, which
-/// takes 10 ms for this many.
-const UNFLUSHED_DELETIONS_MAX: u64 = 100_000;
 
 /// Free disk space that RocksDB needs apart from a flush and a compaction, in write buffers: one that fills meanwhile, and
 /// one for writes before the next check.
 const FREE_SPACE_BUFFERS: u64 = 2;
 
-/// Flushes the engine: what it holds is then in its own files.
+/// Flushes the engine: its data is then in its own files.
 pub(crate) struct FlushMethod {
     flusher: Flusher,
     log_bytes_min: u64,
@@ -54,21 +51,20 @@ impl FlushMethod {
     }
 }
 
-/// RocksDB repeats a failed flush only with room for a write buffer, and the log may take its two
-/// spares first.
+/// RocksDB repeats a failed flush only with free space for a write buffer, and the log may take
+/// its two spares first.
 pub(super) fn reserve_bytes(config: &Config) -> u64 {
     config.rocksdb.write_buffer_bytes + 2 * config.log.segment_bytes
 }
 
 impl SaveMethod for FlushMethod {
-    /// Independent of the size of the data: a flush writes only what is new.
-    fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
-        let is_due = self.flusher.unflushed_deletions() >= UNFLUSHED_DELETIONS_MAX;
-        if is_due { 0 } else { self.log_bytes_min }
-    }
-
-    fn frees_much_space(&self) -> bool {
-        self.flusher.unflushed_garbage_bytes() >= self.buffer_bytes
+    fn kind(&self) -> SaveKind {
+        SaveKind::Flush {
+            log_bytes_min: self.log_bytes_min,
+            unflushed_deletions: self.flusher.unflushed_deletions(),
+            garbage_bytes: self.flusher.unflushed_garbage_bytes(),
+            garbage_bytes_max: self.buffer_bytes,
+        }
     }
 
     fn save(&self, state: AppliedState, _is_cancelled: &AtomicBool) -> Result<SavedState> {
@@ -78,48 +74,13 @@ impl SaveMethod for FlushMethod {
         Ok(SavedState { index, log_kept_after: index })
     }
 
-    fn read_back(&self, pace: Pace<'_>) -> Result<Vec<Damage>> {
-        if self.damage().is_none() {
-            self.flusher.read_back(pace)?;
-        }
-        Ok(Vec::new())
-    }
-
     fn export(&self, size: state::engine::EngineSize) -> Option<storage::file_set::Export> {
         self.flusher.export(size)
     }
 
-    /// The write buffers never grow beyond their size at the startup.
-    fn fit_into(&self, limit_bytes: u64) {
-        let mut settings = self.settings;
-        settings.fit_into(limit_bytes);
-        self.flusher.resize(settings.cache_bytes, settings.write_buffer_bytes);
-    }
-
-    fn damage(&self) -> Option<&Damage> {
-        self.flusher.damage()
-    }
-
-    /// RocksDB removes old versions from its files after their deletion has been flushed.
-    fn frees_space(&self) -> bool {
-        self.flusher.unflushed_deletions() > 0
-    }
-
-    fn has_room_to_save(&self) -> bool {
-        Volume::of(&self.path).free_bytes >= self.flusher.unflushed_bytes()
-    }
-
-    fn compact(&self) -> Result<(), EngineError> {
-        if !self.has_room_to_save() {
-            let source = std::io::ErrorKind::StorageFull.into();
-            return Err(EngineError::Storage { operation: "compact", source });
-        }
-        self.flusher.compact()
-    }
-
     /// Without a flush, the next startup replays the log since the last one.
     fn close(&self) {
-        if self.has_room_to_save()
+        if self.save_fits()
             && let Err(error) = self.flusher.flush()
         {
             tracing::warn!(
@@ -132,10 +93,21 @@ impl SaveMethod for FlushMethod {
     fn discard(&self) {
         self.flusher.discard();
     }
+}
 
+impl DiskNeeds for FlushMethod {
     /// A change and its deletion cancel each other in a flush.
     fn save_bytes(&self, data_bytes: u64, _log_bytes: u64) -> u64 {
         self.flusher.unflushed_bytes().min(data_bytes)
+    }
+
+    fn save_fits(&self) -> bool {
+        Volume::of(&self.path).free_bytes >= self.flusher.unflushed_bytes()
+    }
+
+    /// RocksDB removes old versions from its files after their deletion has been flushed.
+    fn save_frees_space(&self) -> bool {
+        self.flusher.unflushed_deletions() > 0
     }
 
     fn working_bytes(&self) -> u64 {
@@ -144,7 +116,7 @@ impl SaveMethod for FlushMethod {
         FREE_SPACE_BUFFERS * self.buffer_bytes + self.flusher.file_bytes().min(compaction_bytes)
     }
 
-    /// A compaction that finds no room counts as running, and frees nothing.
+    /// A compaction that finds no space counts as running, and frees nothing.
     fn is_rewriting(&self) -> bool {
         let activity = self.flusher.activity();
         activity.compactions + activity.flushes > 0 && activity.failures == 0
@@ -165,6 +137,24 @@ impl SaveMethod for FlushMethod {
     fn set_reserve(&self, reserve: Arc<Reserve>) {
         self.flusher.outlast_full_disk(reserve);
     }
+}
+
+impl Upkeep for FlushMethod {
+    fn read_back(&self, throttle: Pace<'_>) -> Result<Vec<Damage>> {
+        if self.damage().is_none() {
+            self.flusher.read_back(throttle)?;
+        }
+        Ok(Vec::new())
+    }
+
+    fn damage(&self) -> Option<&Damage> {
+        self.flusher.damage()
+    }
+
+    fn shrink(&self, _applied: LogIndex, is_cancelled: &AtomicBool) -> Result<LogIndex> {
+        self.flusher.compact_deletions(is_cancelled)?;
+        Ok(LogIndex(0))
+    }
 
     fn is_cleaning_due(&self, data_bytes: u64) -> bool {
         self.flusher.is_cleaning_due(data_bytes)
@@ -178,9 +168,21 @@ impl SaveMethod for FlushMethod {
         self.flusher.clean_slice()
     }
 
-    fn shrink(&self, _applied: LogIndex, is_cancelled: &AtomicBool) -> Result<LogIndex> {
-        self.flusher.compact_deletions(is_cancelled)?;
-        Ok(LogIndex(0))
+    fn compact(&self) -> Result<(), EngineError> {
+        if !self.save_fits() {
+            let source = std::io::ErrorKind::StorageFull.into();
+            return Err(EngineError::Storage { operation: "compact", source });
+        }
+        self.flusher.compact()
+    }
+}
+
+impl MemoryUse for FlushMethod {
+    /// The write buffers never grow beyond their size at the startup.
+    fn fit_into(&self, limit_bytes: u64) {
+        let mut settings = self.settings;
+        settings.fit_into(limit_bytes);
+        self.flusher.resize(settings.cache_bytes, settings.write_buffer_bytes);
     }
 }
 

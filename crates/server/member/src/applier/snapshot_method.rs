@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use replication::save_schedule::SaveKind;
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineError;
 use state::{ClusterId, LogIndex};
@@ -14,7 +15,7 @@ use storage::read_back::{Damage, Pace};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 use telemetry::metrics::METRICS;
 
-use super::save_method::{AppliedState, SaveMethod};
+use super::engine_controls::{AppliedState, DiskNeeds, MemoryUse, SaveMethod, Upkeep};
 use crate::requests::messages::SavedState;
 
 /// Snapshot files kept while the disk has room: the newest, and one to fall back to.
@@ -38,7 +39,7 @@ pub(crate) struct SnapshotMethod {
     log_bytes_min: u64,
     /// The size of the newest file; `u64::MAX` if there is none.
     file_bytes: AtomicU64,
-    /// The index of the last snapshot that [`SaveMethod::shrink`] has read back.
+    /// The index of the last snapshot that [`Upkeep::shrink`] has read back.
     verified: AtomicU64,
     /// Has the view of the running save. It is never locked during a call to the disk.
     writer: Mutex<Option<CheckpointWriter>>,
@@ -97,9 +98,8 @@ impl SnapshotMethod {
 }
 
 impl SaveMethod for SnapshotMethod {
-    fn due_bytes(&self, saved_bytes: u64, data_bytes: u64) -> u64 {
-        // Data that was compacted since need not be written again.
-        saved_bytes.min(data_bytes).saturating_mul(2).max(self.log_bytes_min)
+    fn kind(&self) -> SaveKind {
+        SaveKind::Snapshot { log_bytes_min: self.log_bytes_min }
     }
 
     fn save(
@@ -130,15 +130,29 @@ impl SaveMethod for SnapshotMethod {
         Ok(SavedState { index: name.index, log_kept_after: name.index })
     }
 
-    fn release_view(&self) {
-        // Freeing takes long, so it follows the unlocking.
-        let writer = self.writer.lock().take();
-        drop(writer);
+    /// The installed snapshot is the newest one. No log leads to it from the older ones.
+    fn discard(&self) {
+        if let Err(error) = self.files.keep_newest(1) {
+            let error = anyhow::Error::new(error);
+            tracing::warn!("failed to remove the snapshots of replaced data: {error:#}");
+        }
     }
+}
 
+impl DiskNeeds for SnapshotMethod {
     /// The last file shows how well its data compresses. Nothing is known about the data after it.
     fn save_bytes(&self, data_bytes: u64, log_bytes: u64) -> u64 {
         data_bytes.min(self.file_bytes.load(Ordering::Relaxed).saturating_add(log_bytes))
+    }
+}
+
+impl Upkeep for SnapshotMethod {
+    fn read_back(&self, throttle: Pace<'_>) -> anyhow::Result<Vec<Damage>> {
+        let mut found = Vec::new();
+        for name in self.files.list()? {
+            found.extend(self.files.read_back(name, throttle)?);
+        }
+        Ok(found)
     }
 
     fn shrink(&self, applied: LogIndex, is_cancelled: &AtomicBool) -> anyhow::Result<LogIndex> {
@@ -152,21 +166,13 @@ impl SaveMethod for SnapshotMethod {
         }
         Ok(newest.index)
     }
+}
 
-    fn read_back(&self, pace: Pace<'_>) -> anyhow::Result<Vec<Damage>> {
-        let mut found = Vec::new();
-        for name in self.files.list()? {
-            found.extend(self.files.read_back(name, pace)?);
-        }
-        Ok(found)
-    }
-
-    /// The installed snapshot is the newest one. No log leads to it from the older ones.
-    fn discard(&self) {
-        if let Err(error) = self.files.keep_newest(1) {
-            let error = anyhow::Error::new(error);
-            tracing::warn!("failed to remove the snapshots of replaced data: {error:#}");
-        }
+impl MemoryUse for SnapshotMethod {
+    fn release_view(&self) {
+        // Freeing takes long, so it follows the unlocking.
+        let writer = self.writer.lock().take();
+        drop(writer);
     }
 }
 
@@ -177,9 +183,9 @@ pub(crate) fn keep_only(
     is_cancelled: &AtomicBool,
 ) -> anyhow::Result<Option<Damage>> {
     let is_cancelled = || is_cancelled.load(Ordering::Relaxed);
-    let mut pace =
+    let mut throttle =
         |_| if is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
-    let damage = files.read_back(newest, &mut pace)?;
+    let damage = files.read_back(newest, &mut throttle)?;
     anyhow::ensure!(!is_cancelled(), ContentError::Cancelled);
     if damage.is_none() {
         files.keep_newest(1)?;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::{Result, bail};
+use replication::save_schedule::SaveKind;
 use state::LogIndex;
 use storage::data_dir::DataDir;
 use storage::read_back::{Damage, Pace};
 
-use super::save_method::{AppliedState, SaveMethod};
+use super::engine_controls::{AppliedState, DiskNeeds, MemoryUse, SaveMethod, Upkeep};
 use crate::requests::messages::SavedState;
 
 pub(super) struct UnusedFiles {
@@ -19,16 +20,12 @@ pub(super) struct UnusedFiles {
 }
 
 impl SaveMethod for UnusedFiles {
-    fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
-        u64::MAX
+    fn kind(&self) -> SaveKind {
+        SaveKind::Never
     }
 
     fn save(&self, _state: AppliedState, _is_cancelled: &AtomicBool) -> Result<SavedState> {
         bail!("this member waits for the data of the leader")
-    }
-
-    fn read_back(&self, _pace: Pace<'_>) -> Result<Vec<Damage>> {
-        Ok(Vec::new())
     }
 
     fn discard(&self) {
@@ -46,7 +43,9 @@ impl SaveMethod for UnusedFiles {
             }
         }
     }
+}
 
+impl DiskNeeds for UnusedFiles {
     fn save_bytes(&self, _data_bytes: u64, _log_bytes: u64) -> u64 {
         0
     }
@@ -54,8 +53,16 @@ impl SaveMethod for UnusedFiles {
     fn reserve_bytes(&self) -> u64 {
         self.reserve_bytes
     }
+}
+
+impl Upkeep for UnusedFiles {
+    fn read_back(&self, _throttle: Pace<'_>) -> Result<Vec<Damage>> {
+        Ok(Vec::new())
+    }
 
     fn shrink(&self, _applied: LogIndex, _is_cancelled: &AtomicBool) -> Result<LogIndex> {
         Ok(LogIndex(0))
     }
 }
+
+impl MemoryUse for UnusedFiles {}

@@ -30,8 +30,8 @@ use storage::snapshots::SnapshotFiles;
 use super::location;
 use super::log::{self, AdvisedError, log_error};
 use super::saved_state::SavedState;
+use crate::applier::disk_meter::DiskMeter;
 use crate::applier::state_saver::StateSaver;
-use crate::applier::volumes::Volumes;
 use crate::capacity::{Capacity, DataSize};
 use crate::cluster::catch_up::log_installation;
 use crate::requests::inbox::CoreSender;
@@ -175,9 +175,9 @@ pub(super) fn newest_data(
     };
 
     let saved = saved.open_for_writing(config, data_dir)?;
-    let save_method = Arc::clone(&saved.save_method);
+    let saving = Arc::clone(&saved.controls.saving);
     let state = apply(config, saved, &mut iter::once(Ok(first)).chain(entries))?;
-    save_method.close();
+    saving.close();
     Ok(state.reader().engine_view())
 }
 
@@ -334,14 +334,14 @@ impl Loader<'_> {
     }
 
     fn state_saver(self, saved: &SavedState) -> StateSaver {
-        let volumes = Volumes::new(
+        let disk_meter = DiskMeter::new(
             self.data_dir.snapshots(),
             self.data_dir.log(),
             self.config.log.segment_bytes,
-            saved.save_method.reserve_bytes(),
+            saved.controls.disk.reserve_bytes(),
         );
         let saved_bytes = saved.state.reader().published().size.in_use_bytes;
-        StateSaver::new(self.core.clone(), Arc::clone(&saved.save_method), saved_bytes, volumes)
+        StateSaver::new(self.core.clone(), saved.controls.clone(), saved_bytes, disk_meter)
     }
 }
 

@@ -24,8 +24,8 @@ use storage::data_dir::DataDir;
 use storage::log_start::Segments;
 use storage::snapshots::SnapshotName;
 
+use crate::applier::engine_controls::EngineControls;
 use crate::applier::engines::{self, Installer, OpenEngine};
-use crate::applier::save_method::SaveMethod;
 
 /// See [`OpenEngine`] for the fields that it has too.
 pub struct SavedState {
@@ -33,7 +33,7 @@ pub struct SavedState {
     /// The log continues after this snapshot, which is newer than `state` and cannot be loaded.
     pub missing: Option<SnapshotMark>,
     pub damaged: Vec<SnapshotName>,
-    pub(super) save_method: Arc<dyn SaveMethod>,
+    pub(super) controls: EngineControls,
     older: Option<EntryId>,
     is_writable: bool,
 }
@@ -63,7 +63,7 @@ impl SavedState {
         on_read: &mut dyn FnMut(u64),
     ) -> Result<SavedState> {
         let Some(mark) = due_at_startup(mark, self.state.applied()) else { return Ok(self) };
-        let SavedState { state, save_method, damaged, .. } = self;
+        let SavedState { state, controls, damaged, .. } = self;
         let open =
             if state.applied() == LogIndex(0) { SavedState::empty } else { SavedState::read };
         // The memory may not have room for two states.
@@ -76,7 +76,7 @@ impl SavedState {
         };
 
         let installed = SavedState::of(config, engine)?;
-        save_method.discard();
+        controls.saving.discard();
         Ok(SavedState { is_writable: true, ..installed })
     }
 
@@ -109,7 +109,7 @@ impl SavedState {
             return Ok(self);
         }
 
-        let OpenEngine { engine, save_method, .. } = engines::open(config, data_dir)?;
+        let OpenEngine { engine, controls, .. } = engines::open(config, data_dir)?;
         let mut state = self.state;
         ensure!(
             engine.durable_index() == state.applied(),
@@ -119,7 +119,7 @@ impl SavedState {
             LogIndex(0) => state = State::open(engine, Quota(config.limits.quota_bytes))?,
             _ => state.reopen(engine),
         }
-        Ok(SavedState { state, save_method, is_writable: true, ..self })
+        Ok(SavedState { state, controls, is_writable: true, ..self })
     }
 
     /// # Errors
@@ -135,10 +135,10 @@ impl SavedState {
     }
 
     fn of(config: &Config, opened: OpenEngine) -> Result<SavedState> {
-        let OpenEngine { engine, save_method, older, damaged } = opened;
+        let OpenEngine { engine, controls, older, damaged } = opened;
         let state =
             State::open(engine, Quota(config.limits.quota_bytes)).context("open the data")?;
         let is_writable = config.engine == Engine::Memory;
-        Ok(SavedState { state, missing: None, damaged, save_method, older, is_writable })
+        Ok(SavedState { state, missing: None, damaged, controls, older, is_writable })
     }
 }

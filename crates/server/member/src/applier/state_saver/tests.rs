@@ -1,4 +1,4 @@
-//! When the state is saved.
+//! The saver with real threads and snapshot files.
 
 use std::path::Path;
 use std::sync::mpsc::Receiver;
@@ -8,11 +8,11 @@ use state::alarms::Quota;
 use state::command::{Command, Operation, Put, begin_batch, push_command};
 use state::engine::memory::MemoryEngine;
 use state::{ClusterId, ClusterTime, RequestId, Term};
-use storage::read_back::Pace;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use super::*;
 use crate::applier::snapshot_method::SnapshotMethod;
+use crate::requests::messages::{ApplierMessage, CoreInput};
 
 const LOG_BYTES_MIN: u64 = 100_000;
 
@@ -30,9 +30,9 @@ impl World {
         let method = SnapshotMethod::new(files, ClusterId(1), LOG_BYTES_MIN);
         let state_saver = StateSaver::new(
             core,
-            Arc::new(method),
+            EngineControls::of(Arc::new(method)),
             0,
-            Volumes::new(folder.into(), folder.into(), 1 << 20, 0),
+            DiskMeter::new(folder.into(), folder.into(), 1 << 20, 0),
         );
         World { state, state_saver, reports }
     }
@@ -62,7 +62,7 @@ impl World {
     }
 
     fn is_writing(&self) -> bool {
-        self.state_saver.running.is_some()
+        self.state_saver.job.is_some()
     }
 }
 
@@ -149,24 +149,10 @@ fn a_snapshot_that_has_lost_its_view_leaves_no_file_and_is_tried_again() {
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
 
     // The log need not grow again.
-    world.state_saver.retry_at = Instant::now();
+    world.state_saver.started -= Duration::from_secs(3600);
     world.state_saver.maybe_begin(&world.state, Garbage::None);
     assert!(world.is_writing());
     assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
-}
-
-#[test]
-fn a_failed_save_that_is_always_due_is_repeated_after_a_pause() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut world = World::new(folder.path());
-    let files = Arc::new(SnapshotFiles::open(folder.path()).expect("a folder"));
-    world.state_saver.method = Arc::new(SnapshotMethod::new(files, ClusterId(1), 0));
-    world.state_saver.failed = Some(world.state_saver.unsaved());
-    for pause in [Duration::from_secs(3600), Duration::ZERO] {
-        world.state_saver.retry_at = Instant::now() + pause;
-        world.put(1);
-        assert_eq!(world.is_writing(), pause.is_zero());
-    }
 }
 
 #[test]
@@ -184,53 +170,5 @@ fn no_snapshot_is_written_after_the_member_has_ended() {
         }
         // Its report, if it came to one, waits for nobody.
         assert!(world.reports.try_iter().count() <= 1);
-    }
-}
-
-/// An engine whose log does not grow, and whose files have much garbage.
-struct WithGarbage;
-
-impl SaveMethod for WithGarbage {
-    fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
-        LOG_BYTES_MIN
-    }
-
-    fn frees_much_space(&self) -> bool {
-        true
-    }
-
-    fn save(&self, state: AppliedState, _is_cancelled: &AtomicBool) -> anyhow::Result<SavedState> {
-        Ok(SavedState { index: state.index, log_kept_after: state.index })
-    }
-
-    fn read_back(&self, _pace: Pace<'_>) -> anyhow::Result<Vec<Damage>> {
-        Ok(Vec::new())
-    }
-
-    fn discard(&self) {}
-
-    fn save_bytes(&self, _data_bytes: u64, _log_bytes: u64) -> u64 {
-        0
-    }
-
-    fn shrink(&self, applied: LogIndex, _is_cancelled: &AtomicBool) -> anyhow::Result<LogIndex> {
-        Ok(applied)
-    }
-}
-
-#[test]
-fn a_save_waits_for_a_running_sweep_only_if_it_just_frees_space() {
-    for (garbage, log_bytes, is_due) in [
-        (Garbage::Removable, 0, false),
-        (Garbage::Removable, LOG_BYTES_MIN, true),
-        (Garbage::Held, 0, true),
-        (Garbage::None, 0, true),
-    ] {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut world = World::new(folder.path());
-        world.state_saver.method = Arc::new(WithGarbage);
-        world.state_saver.count_segments(log_bytes);
-        world.state_saver.maybe_begin(&world.state, garbage);
-        assert_eq!(world.is_writing(), is_due, "{garbage:?} and {log_bytes} bytes of log");
     }
 }
