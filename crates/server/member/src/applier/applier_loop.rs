@@ -292,8 +292,8 @@ impl ApplierLoop {
                 outputs.streams.on_hub_input(&input);
                 self.inbox.push_back(ApplierInput::Watch(keyspace, input));
             }
-            ApplierMessage::StateSaved(saved) => {
-                let saved = outputs.state_saver.finished(saved);
+            ApplierMessage::StateSaved(job, saved) => {
+                let saved = outputs.state_saver.finished(job, saved);
                 if let Some(SavedState { index, log_kept_after }) = saved {
                     self.installer.record_progress(self.applier.state());
                     let input = ConsensusInput::StateSaved { index, log_kept_after };

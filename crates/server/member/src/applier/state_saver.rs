@@ -11,6 +11,7 @@ mod job_thread;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -194,9 +195,13 @@ impl StateSaver {
     }
 
     /// Takes the result of a job.
-    pub(crate) fn finished(&mut self, saved: Result<SavedState, String>) -> Option<SavedState> {
-        // Without a job, the result is about an engine that was replaced.
-        self.job.take()?.end();
+    pub(crate) fn finished(
+        &mut self,
+        job: ThreadId,
+        saved: Result<SavedState, String>,
+    ) -> Option<SavedState> {
+        // The result of another job is about an engine that was replaced.
+        self.job.take_if(|running| running.id() == job)?.end();
 
         match (&saved, self.planner.is_saving()) {
             (Ok(saved), true) => tracing::info!(index = saved.index.0, "saved snapshot"),

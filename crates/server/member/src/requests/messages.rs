@@ -117,7 +117,7 @@ pub enum ApplierMessage {
     },
     Watch(KeyspaceId, HubInput),
     /// The state was saved, or could not be.
-    StateSaved(Result<SavedState, String>),
+    StateSaved(std::thread::ThreadId, Result<SavedState, String>),
     /// Free disk space now, without waiting for more garbage. The reply says whether that has succeeded.
     FreeSpace(oneshot::Sender<bool>),
     /// Reply with a check of the present engine's files.

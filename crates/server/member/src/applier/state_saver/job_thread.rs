@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle, ThreadId};
 
 use anyhow::{Result, anyhow};
 
@@ -26,10 +26,15 @@ impl JobThread {
 
         let thread = thread_group::spawn("save", move || {
             let saved = without_panic(|| job(&flag)).map_err(|error| format!("{error:#}"));
+            let report = ApplierMessage::StateSaved(thread::current().id(), saved);
             // The core thread may have ended meanwhile.
-            let _ = core.send(CoreInput::Applier(ApplierMessage::StateSaved(saved)));
+            let _ = core.send(CoreInput::Applier(report));
         })?;
         Ok(JobThread { thread, is_cancelled })
+    }
+
+    pub(super) fn id(&self) -> ThreadId {
+        self.thread.thread().id()
     }
 
     pub(super) fn is_running(&self) -> bool {

@@ -56,7 +56,9 @@ impl World {
 
     fn report(&mut self) -> Option<SavedState> {
         match self.reports.recv_timeout(Duration::from_secs(60)).expect("a report") {
-            CoreInput::Applier(ApplierMessage::StateSaved(done)) => self.state_saver.finished(done),
+            CoreInput::Applier(ApplierMessage::StateSaved(job, done)) => {
+                self.state_saver.finished(job, done)
+            }
             _ => panic!("only snapshots are reported here"),
         }
     }
@@ -143,14 +145,29 @@ fn a_snapshot_that_has_lost_its_view_leaves_no_file_and_is_tried_again() {
     std::io::copy(&mut pipe, &mut std::io::sink()).expect("read the pipe");
 
     let report = world.reports.recv_timeout(Duration::from_secs(60)).expect("a report");
-    let CoreInput::Applier(ApplierMessage::StateSaved(saved)) = report else { panic!("no save") };
+    let CoreInput::Applier(ApplierMessage::StateSaved(job, saved)) = report else {
+        panic!("no save")
+    };
     assert!(saved.as_ref().is_err_and(|it| it.contains("need the memory")), "{saved:?}");
-    assert_eq!(world.state_saver.finished(saved), None);
+    assert_eq!(world.state_saver.finished(job, saved), None);
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
 
     // The log need not grow again.
     world.state_saver.started -= Duration::from_secs(3600);
     world.state_saver.maybe_begin(&world.state, Garbage::None);
+    assert!(world.is_writing());
+    assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
+}
+
+#[test]
+fn the_report_of_a_cancelled_save_does_not_end_the_next_one() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut world = World::new(folder.path());
+    world.put(200_000);
+    world.state_saver.end();
+    world.put(600_000);
+
+    assert_eq!(world.report(), None);
     assert!(world.is_writing());
     assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
 }
