@@ -181,8 +181,8 @@ pub(crate) fn enforce_permissions() -> Result<()> {
 
 fn temporary_folder() -> Result<TempDir> {
     let shared = rustix::fs::statvfs("/dev/shm");
-    let has_room = shared.is_ok_and(|it| it.f_bavail * it.f_frsize >= SHARED_MEMORY_BYTES_MIN);
-    let parent = if has_room { "/dev/shm".into() } else { std::env::temp_dir() };
+    let has_space = shared.is_ok_and(|it| it.f_bavail * it.f_frsize >= SHARED_MEMORY_BYTES_MIN);
+    let parent = if has_space { "/dev/shm".into() } else { std::env::temp_dir() };
 
     Ok(TempDir::with_prefix_in("file-faults-", parent.canonicalize()?)?)
 }

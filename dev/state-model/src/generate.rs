@@ -236,14 +236,14 @@ impl Generator<'_> {
             action: [0, 0, 0, 1, 2, 2, 3, -1][self.rng.usize(0..8)],
             member: self.rng.u64(0..2),
             alarm: [0, 1, 1, 1, 2, 3][self.rng.usize(0..6)],
-            is_disk: false,
+            is_member_full: false,
         }
     }
 
     /// An active alarm refuses most commands, so it is cleared soon.
     fn clear_alarm(&mut self) -> Option<Alarm> {
         let (member, alarm) = *self.model.alarms.first()?;
-        self.one_in(3).then_some(Alarm { action: 2, member, alarm, is_disk: false })
+        self.one_in(3).then_some(Alarm { action: 2, member, alarm, is_member_full: false })
     }
 
     pub(crate) fn operation(&mut self) -> Operation {

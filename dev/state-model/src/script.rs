@@ -256,7 +256,7 @@ fn alarm(rest: &str) -> Alarm {
         "" => 0,
         other => number(other).try_into().expect("a small number"),
     };
-    Alarm { action, member: 1, alarm, is_disk: false }
+    Alarm { action, member: 1, alarm, is_member_full: false }
 }
 
 fn put(rest: &str) -> Put {

@@ -239,7 +239,7 @@ impl Migration {
                 );
             }
         };
-        // After the compaction, which makes room in a quota.
+        // After the compaction, which makes space in a quota.
         self.target.match_leases(&self.source).await?;
         // Last, because the alarm does not stop changes of users.
         self.copy_users().await?;
@@ -367,7 +367,7 @@ impl Migration {
             compact_like_source(&self.source, self.target.client(), copied).await?;
             match self.target.match_leases(&self.source).await {
                 // The leases of an earlier revision still have keys.
-                Err(failure) if is_limit(&failure) => self.target.make_room(&self.source).await?,
+                Err(failure) if is_limit(&failure) => self.target.make_space(&self.source).await?,
                 matched => matched?,
             }
         }

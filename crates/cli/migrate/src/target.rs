@@ -4,7 +4,7 @@
 //! changes can be on their way at once, and may be sent again. etcd has no such state: there, one change follows the other,
 //! the revision is checked afterwards, and leases must be renewed.
 //!
-//! A keyspace has room for each single change if it has the limits of its source. But it keeps history and leases for longer, so
+//! A keyspace has space for each single change if it has the limits of its source. But it keeps history and leases for longer, so
 //! these are removed when it reaches a limit.
 
 mod leases;
@@ -165,13 +165,13 @@ impl Target {
                     // Leases that the source has granted after this change may be in the way.
                     self.revoke_unused(&BTreeSet::new()).await?;
                 }
-                self.make_room(source).await?;
+                self.make_space(source).await?;
             }
         }
     }
 
     /// Removes the leases and the history that the source no longer has.
-    pub(super) async fn make_room(&mut self, source: &Client) -> Result<(), Failure> {
+    pub(super) async fn make_space(&mut self, source: &Client) -> Result<(), Failure> {
         self.revoke_unused(&source.leases().await?.into_iter().collect()).await?;
         let no_space = AlarmType::Nospace.into();
         // The alarm of a whole cluster stays: after each disarming, it would take one more write above its quota.
@@ -292,7 +292,7 @@ fn check_revision(answer: &pb::TxnResponse, revision: i64) -> Result<(), Error> 
     }
 }
 
-/// Whether [`Target::make_room`] may help.
+/// Whether [`Target::make_space`] may help.
 pub(super) fn is_limit(failure: &Failure) -> bool {
     failure.is(Reason::NoSpace) || failure.message().contains("too many leases")
 }

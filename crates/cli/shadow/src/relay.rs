@@ -14,7 +14,7 @@ use super::tls::{Connector, Sockets};
 
 /// Memory for the bytes that are read. Several small messages share it, as long as there are copies of them.
 const BUFFER_BYTES: usize = 64 << 10;
-/// The least room for the next message.
+/// The least space for the next message.
 const READ_BYTES_MIN: usize = 8 << 10;
 
 /// The pause after a connection could not be accepted, for example because too many files are open.

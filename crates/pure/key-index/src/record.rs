@@ -187,14 +187,14 @@ impl Record {
 
     /// The length of the wire bytes with the value, even if only the engine has that.
     pub fn wire_bytes(&self) -> u64 {
-        let held = self.bytes().len() as u64;
+        let stored_bytes = self.bytes().len() as u64;
         if self.kind() != RecordKind::Stored {
-            return held;
+            return stored_bytes;
         }
         // The tag and the length of the value have the same size in both forms.
         match self.parsed().value {
-            wire::Value::Length(length) => held + length,
-            wire::Value::Bytes(_) => held,
+            wire::Value::Length(length) => stored_bytes + length,
+            wire::Value::Bytes(_) => stored_bytes,
         }
     }
 

@@ -100,7 +100,7 @@ mutants! {
     OpenPortCountsAsAlive: "A change of the membership relies on silent voters",
     RequestCountsAsResponse: "A member that hears nothing counts as alive",
     SilentLearnerPromoted: "A learner that has stopped is promoted",
-    LearnerRaisesAlarm: "A learner raises NOSPACE for its quota or disk",
+    LearnerRaisesAlarm: "A learner raises NOSPACE for its quota, disk or memory",
     LearnerAlarmStopsWrites: "The alarm of a learner rejects writes",
     // Repairs.
     TermIdsRepeat: "The id of a term is its number",

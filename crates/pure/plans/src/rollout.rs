@@ -2,8 +2,8 @@
 //! of the Helm chart do.
 //!
 //! Such a rollout waits for each member to be healthy before it stops the next, so it may repair a
-//! member before it depends on it. It repairs no connection between members that run, and makes no
-//! room on a disk: a member without room is ready, since it serves reads.
+//! member before it depends on it. It repairs no connection between members that run, and frees no
+//! disk space or memory: a full member is ready, since it serves reads.
 
 use crate::members::{Cluster, Fault, Member, Role, Wanted};
 use crate::stops::{Remainder, without};

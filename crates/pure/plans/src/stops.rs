@@ -47,7 +47,7 @@ pub fn without(cluster: &Cluster, stopped: &[u64]) -> Remainder {
     let running: Vec<&Member> = remaining().filter(|it| it.is_running()).collect();
     let healthy: Vec<&Member> = remaining().filter(|it| it.fault.is_none()).collect();
 
-    // A voter without room still responds, so it keeps a leader in office that cannot commit.
+    // A full voter still responds, so it keeps a leader in office that cannot commit.
     let quorum = voters().count() / 2 + 1;
     let supports = running.iter().filter_map(|leader| {
         let linked =

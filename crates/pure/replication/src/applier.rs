@@ -7,7 +7,7 @@
 //! ```
 //!
 //! so a client that has its answer finds its write in any read, and a watcher that has an event
-//! can read its revision. A backlog goes through these steps in parts; see `pace`.
+//! can read its revision. A backlog goes through these steps in parts; see `apply_schedule`.
 
 mod forwarding;
 mod installation;
@@ -46,12 +46,12 @@ use own_commands::PendingAlarm;
 use progress::ProgressPublisher;
 use tenants::Tenants;
 
+use crate::apply_schedule::ApplySchedule;
 use crate::lessor::{AppliedLog, Lessor};
 use crate::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, Fatal, Query, QueryReply, RaftStatus,
     ReceivedSnapshot,
 };
-use crate::pace::Pace;
 use crate::peer::ToApplier;
 use crate::request_ids::{RequestIds, is_own};
 
@@ -93,7 +93,7 @@ pub struct Applier {
     /// Replies that wait until this member's alarm is raised.
     waiting_for_alarm: Vec<CommandReply>,
     alarm: Option<PendingAlarm>,
-    /// When the end of the disk's alarm may be proposed again.
+    /// When the end of the alarm of a full member may be proposed again.
     clear_retry: ClusterTime,
     keep_alives: WaitingKeepAlives,
     /// Changes of the membership that wait for the one before them.
@@ -106,13 +106,13 @@ pub struct Applier {
     /// The term of the last recovery, as the watchers know it.
     epoch: Term,
     garbage: Garbage,
-    pace: Pace,
+    schedule: ApplySchedule,
     /// If it is false, each turn begins a new part, and the holds of the streams last their full
     /// time, however far the sweep is behind.
     is_memory_short: bool,
     is_saving: bool,
     /// The keyspaces whose hub may keep history for its streams.
-    held: BTreeSet<KeyspaceId>,
+    with_holds: BTreeSet<KeyspaceId>,
     progress: Option<ProgressPublisher>,
     /// The tables that the consensus has got last.
     reported_tables: Option<Arc<Tables>>,
@@ -153,10 +153,10 @@ impl Applier {
     ) -> Applier {
         let hub = WatchHub::new(state.revision());
         Applier {
-            pace: Pace::new(&state),
+            schedule: ApplySchedule::new(&state),
             is_memory_short: true,
             is_saving: false,
-            held: BTreeSet::new(),
+            with_holds: BTreeSet::new(),
             epoch: state.tables().recoveries.term(),
             state,
             hub,
@@ -231,7 +231,7 @@ impl Applier {
                 ApplierInput::Apply(_) if self.lacks_snapshot => {}
                 ApplierInput::Apply(entries) => {
                     for entry in entries {
-                        self.apply_paced(now, entry, &mut turn, outputs)?;
+                        self.apply_in_parts(now, entry, &mut turn, outputs)?;
                     }
                 }
                 ApplierInput::RaftStatus(status) => {
@@ -247,9 +247,9 @@ impl Applier {
                     self.change_refused(request, why, now, outputs);
                 }
                 ApplierInput::Withdrawn(requests) => self.withdraw(&requests),
-                ApplierInput::DiskFull if self.alarm.is_some() || !self.raises_alarms() => {}
-                ApplierInput::DiskFull => self.raise_nospace(true, now, outputs),
-                ApplierInput::DiskHasRoom => self.clear_disk_alarm(now, outputs),
+                ApplierInput::MemberFull if self.alarm.is_some() || !self.raises_alarms() => {}
+                ApplierInput::MemberFull => self.raise_nospace(true, now, outputs),
+                ApplierInput::MemberHasSpace => self.clear_full_alarm(now, outputs),
                 ApplierInput::Peer { from, message: ToApplier::Query { request, query } } => {
                     let is_new = self.forwarded.came_from(from, request, &query);
                     turn.queries.extend(is_new.then_some((request, Principal::Member, query)));
@@ -274,24 +274,24 @@ impl Applier {
 
         // A backlog comes in small turns when memory is short, so a part then spans several.
         if !self.is_memory_short {
-            self.pace.begin_part(&self.state);
+            self.schedule.begin_part(&self.state);
         }
         Ok(())
     }
 
-    fn apply_paced(
+    fn apply_in_parts(
         &mut self,
         now: ClusterTime,
         entry: CommittedEntry,
         turn: &mut Turn,
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<(), Fatal> {
-        let next_changes = self.pace.prepays(&self.state, &entry, self.is_saving);
-        if next_changes.is_some() || self.pace.is_part_full(&self.state) {
+        let next_changes = self.schedule.prepays(&self.state, &entry, self.is_saving);
+        if next_changes.is_some() || self.schedule.is_part_full(&self.state) {
             self.end_part(now, turn, outputs)?;
             drop(self.state.take_unused_trees());
             outputs.flush(&self.state, next_changes.unwrap_or(0));
-            self.pace.begin_part(&self.state);
+            self.schedule.begin_part(&self.state);
         }
 
         turn.applied = Some(entry.index);
@@ -328,7 +328,7 @@ impl Applier {
 
     /// It never waits for a blocked sweep: this thread ends the holds that block it.
     fn catch_up_with_sweep(&mut self, outputs: &mut dyn ApplierOutputs) -> Result<(), Fatal> {
-        while self.pace.is_behind(&self.state) && !self.state.is_unloaded() {
+        while self.schedule.is_behind(&self.state) && !self.state.is_unloaded() {
             self.sweep(outputs)?;
             if self.garbage != Garbage::Removable {
                 break;
@@ -467,9 +467,9 @@ impl Applier {
             return;
         }
         let Changes { events, unlisted, tenants, deleted } = self.state.publish();
-        self.pace.published(&self.state);
-        self.held.extend(unlisted.as_ref().map(|_| KeyspaceId::DEFAULT));
-        self.held.extend(tenants.iter().filter(|it| it.unlisted.is_some()).map(|it| it.id));
+        self.schedule.published(&self.state);
+        self.with_holds.extend(unlisted.as_ref().map(|_| KeyspaceId::DEFAULT));
+        self.with_holds.extend(tenants.iter().filter(|it| it.unlisted.is_some()).map(|it| it.id));
 
         let epoch = self.state.tables().recoveries.term();
         let is_new_epoch = std::mem::replace(&mut self.epoch, epoch) != epoch;
@@ -486,7 +486,7 @@ impl Applier {
             }
             if let Some(alarm) = self.alarm.filter(|alarm| alarm.request == reply.request) {
                 self.alarm = None;
-                let released = if alarm.is_disk { 0 } else { self.waiting_for_alarm.len() };
+                let released = if alarm.is_member_full { 0 } else { self.waiting_for_alarm.len() };
                 for reply in self.waiting_for_alarm.drain(..released) {
                     outputs.emit(ApplierOutput::CommandReply(reply));
                 }
@@ -515,7 +515,7 @@ impl Applier {
         let removed_before = self.state.totals().removed_changes;
         let progress = self.state.sweep()?;
         if progress != SweepProgress::Blocked {
-            self.pace.swept(&self.state, self.state.totals().removed_changes - removed_before);
+            self.schedule.swept(&self.state, self.state.totals().removed_changes - removed_before);
         }
         self.garbage = match progress {
             SweepProgress::Done => Garbage::None,

@@ -22,7 +22,7 @@ const LAG_PARTS: u64 = 4;
 const TURNS_BEHIND_MAX: u64 = 4;
 
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct ApplySchedule {
     /// [`Totals::written_changes`](state::Totals) at the last publish.
     published_changes: u64,
     /// The same at the beginning of the current part.
@@ -31,10 +31,10 @@ pub(crate) struct Pace {
     owed_changes: u64,
 }
 
-impl Pace {
-    pub(crate) fn new(state: &State) -> Pace {
+impl ApplySchedule {
+    pub(crate) fn new(state: &State) -> ApplySchedule {
         let written = state.totals().written_changes;
-        Pace { published_changes: written, part_start_changes: written, owed_changes: 0 }
+        ApplySchedule { published_changes: written, part_start_changes: written, owed_changes: 0 }
     }
 
     /// The changes of `entry` if it deletes or copies more than a part holds. Then the applier

@@ -5,6 +5,7 @@ pub mod messages;
 
 pub mod applier;
 pub mod applier_timer;
+mod apply_schedule;
 pub mod comparison;
 pub mod consensus;
 pub mod disk_space;
@@ -12,7 +13,6 @@ pub mod history;
 pub mod identity;
 pub mod known_peers;
 pub mod lessor;
-mod pace;
 pub mod peer;
 pub mod places;
 pub mod quorum;

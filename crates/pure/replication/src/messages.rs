@@ -226,7 +226,7 @@ pub enum ProposalError {
     /// program does not know.
     #[error("the leader does not know this request")]
     Unknown,
-    /// The command adds data while full disks forbid that. It is sent to other members from format level 4 on.
+    /// The command adds data while full members forbid that. It is sent to other members from format level 4 on.
     #[error("no space on the disk")]
     NoSpace,
     /// Another change of the membership has not been applied yet.
@@ -273,10 +273,10 @@ pub enum ApplierInput {
     InstallFailed(EntryId),
     /// The clients of these queries no longer wait.
     Withdrawn(BTreeSet<RequestId>),
-    /// The disk of the log or of the engine is full: raise the alarm that stops writes.
-    DiskFull,
-    /// The disk has room: clear the alarm of [`ApplierInput::DiskFull`], if it is active.
-    DiskHasRoom,
+    /// A disk or the memory of this member is full: raise the alarm that stops writes.
+    MemberFull,
+    /// Neither is full: clear the alarm of [`ApplierInput::MemberFull`], if it is active.
+    MemberHasSpace,
     /// The machine has been suspended since the last turn, and its clock has stood still.
     Resumed,
 }

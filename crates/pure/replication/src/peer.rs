@@ -9,7 +9,7 @@
 //! 5 reply        its answer
 //! 6 traced       the request of a command is traced
 //! 7 condition    the sender lacks a leader or needs a repair, or responds to that
-//! 8 room         the memory that the sender has left
+//! 8 free memory  the memory that the sender has left
 //! ```
 //!
 //! A member ignores kinds that it does not know, and requests with fields that it does not know. New ones need a new
@@ -22,7 +22,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use state::memory_room::SharedRoom;
+use state::memory_planner::FreeMemory;
 use state::{MemberId, RequestId, Term};
 
 use crate::messages::{ProposalError, Query, QueryReply};
@@ -33,8 +33,8 @@ mod rows;
 mod tests;
 
 use rows::{
-    CommandRow, CommandsRow, QueryRow, RefusedRow, ReplyRow, RoomRow, TracedRow, refused_number,
-    refused_of,
+    CommandRow, CommandsRow, FreeMemoryRow, QueryRow, RefusedRow, ReplyRow, TracedRow,
+    refused_number, refused_of,
 };
 
 /// Content for the consensus of another member.
@@ -94,7 +94,7 @@ pub enum PeerMessage {
     /// For the server around the machines.
     Traced(TracedRequest),
     /// The same.
-    Room(SharedRoom),
+    FreeMemory(FreeMemory),
 }
 
 /// The bytes of a peer are not a message that this program knows.
@@ -119,7 +119,7 @@ const QUERY: u8 = 4;
 const REPLY: u8 = 5;
 const TRACED: u8 = 6;
 const CONDITION: u8 = 7;
-const ROOM: u8 = 8;
+const FREE_MEMORY: u8 = 8;
 
 /// A buffer for a message of raft, which is encoded behind its kind.
 pub(crate) fn begin_raft(message_bytes: usize) -> Vec<u8> {
@@ -168,9 +168,10 @@ impl PeerMessage {
                 let trace_id = trace_id.to_be_bytes().to_vec();
                 with_kind(TRACED, &TracedRow { request: request.0, trace_id, span_id: *span_id })
             }
-            PeerMessage::Room(SharedRoom { free_bytes, is_filled }) => {
-                with_kind(ROOM, &RoomRow { free_bytes: *free_bytes, is_filled: *is_filled })
-            }
+            PeerMessage::FreeMemory(FreeMemory { free_bytes, is_filled }) => with_kind(
+                FREE_MEMORY,
+                &FreeMemoryRow { free_bytes: *free_bytes, is_filled: *is_filled },
+            ),
         }
     }
 
@@ -215,9 +216,9 @@ impl PeerMessage {
                 let (request, trace_id) = (RequestId(request), u128::from_be_bytes(trace_id));
                 PeerMessage::Traced(TracedRequest { request, trace_id, span_id })
             }
-            ROOM => {
-                let RoomRow { free_bytes, is_filled } = RoomRow::decode(content)?;
-                PeerMessage::Room(SharedRoom { free_bytes, is_filled })
+            FREE_MEMORY => {
+                let FreeMemoryRow { free_bytes, is_filled } = FreeMemoryRow::decode(content)?;
+                PeerMessage::FreeMemory(FreeMemory { free_bytes, is_filled })
             }
             other => return Err(PeerMessageError::Unknown(other)),
         })

@@ -13,19 +13,19 @@ use state::State;
 use state::apply::CommittedEntry;
 use state::state::SweepProgress;
 
+use crate::apply_schedule::ApplySchedule;
 use crate::messages::Fatal;
-use crate::pace::Pace;
 
 /// A state that entries are replayed to.
 pub struct ReplayedState {
     state: State,
-    pace: Pace,
+    schedule: ApplySchedule,
 }
 
 impl ReplayedState {
     /// Begins with what the engine holds.
     pub fn new(state: State) -> ReplayedState {
-        ReplayedState { pace: Pace::new(&state), state }
+        ReplayedState { schedule: ApplySchedule::new(&state), state }
     }
 
     /// Applies the next entry.
@@ -33,12 +33,12 @@ impl ReplayedState {
     /// # Errors
     /// The engine failed or the entry cannot be read: the member cannot start.
     pub fn apply(&mut self, entry: CommittedEntry) -> Result<(), Fatal> {
-        if self.pace.prepays(&self.state, &entry, false).is_some() {
+        if self.schedule.prepays(&self.state, &entry, false).is_some() {
             self.publish_and_sweep()?;
         }
 
         self.state.apply_entry(entry)?;
-        if self.pace.is_part_full(&self.state) {
+        if self.schedule.is_part_full(&self.state) {
             self.publish_and_sweep()?;
         }
         Ok(())
@@ -64,7 +64,7 @@ impl ReplayedState {
             }
         }
 
-        self.pace = Pace::new(&self.state);
+        self.schedule = ApplySchedule::new(&self.state);
         Ok(())
     }
 

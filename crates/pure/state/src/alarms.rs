@@ -3,7 +3,8 @@
 //! While a NOSPACE alarm is active, commands that grow the data are refused; while a CORRUPT alarm is active, all that change
 //! it. Alarms stay until an operator clears them, except that a member clears the alarm of its own disk or memory.
 //!
-//! A full disk is different from a reached quota: the member falls behind, and the others go on without it. So its alarm refuses nothing as long as a majority of the voters has room.
+//! A full disk or memory is different from a reached quota: it concerns one member, and the others
+//! go on. So its alarm refuses nothing as long as a majority of the voters is not full.
 //!
 //! From [`FormatLevel::REPAIR`] on, the alarms of a member without a vote refuse nothing. An older log is replayed by its own rules.
 
@@ -28,14 +29,14 @@ use crate::view::Tables;
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
     active: BTreeSet<AlarmMember>,
-    /// Members whose NOSPACE alarm is about their disk.
-    full_disks: BTreeSet<MemberId>,
+    /// Members whose NOSPACE alarm is about their disk or their memory.
+    full_members: BTreeSet<MemberId>,
     /// The alarm that a restored store has as long as it follows another one.
     following: Option<AlarmMember>,
 }
 
-/// The row of an alarm about a disk.
-pub(crate) const DISK_ROW: &[u8] = b"disk";
+/// The row of the alarm of a full member. The stored text is the same for full memory.
+pub(crate) const FULL_MEMBER_ROW: &[u8] = b"disk";
 /// The row of [`AlarmType::FOLLOWING`] in a store that was restored to follow another one. All other rows are empty: a client
 /// can raise an alarm with any number, and older members know no effect of this one.
 pub const FOLLOWING_ROW: &[u8] = b"following";
@@ -55,9 +56,9 @@ impl Alarms {
         self.active.contains(&alarm)
     }
 
-    /// The members whose NOSPACE alarm is about their disk.
-    pub fn full_disks(&self) -> &BTreeSet<MemberId> {
-        &self.full_disks
+    /// The members whose NOSPACE alarm is about their disk or their memory.
+    pub fn full_members(&self) -> &BTreeSet<MemberId> {
+        &self.full_members
     }
 
     /// Whether the store takes only the changes of another one.
@@ -67,27 +68,28 @@ impl Alarms {
 
     /// Adds an alarm that a row describes.
     pub(crate) fn insert_row(&mut self, alarm: AlarmMember, row: &[u8]) {
-        self.insert(alarm, row == DISK_ROW);
+        self.insert(alarm, row == FULL_MEMBER_ROW);
         if alarm.alarm == AlarmType::FOLLOWING && row == FOLLOWING_ROW {
             self.following = Some(alarm);
         }
     }
 
-    /// Returns whether something has changed. A member has one NOSPACE alarm, and the quota counts more than the disk.
-    pub(crate) fn insert(&mut self, alarm: AlarmMember, is_disk: bool) -> bool {
+    /// Returns whether something has changed. A member has one NOSPACE alarm, and the quota counts
+    /// more than its disk or its memory.
+    pub(crate) fn insert(&mut self, alarm: AlarmMember, is_member_full: bool) -> bool {
         let is_new = self.active.insert(alarm);
         if alarm.alarm != AlarmType::NO_SPACE {
             return is_new;
         }
-        match is_disk {
-            true => is_new && self.full_disks.insert(alarm.member),
-            false => self.full_disks.remove(&alarm.member) || is_new,
+        match is_member_full {
+            true => is_new && self.full_members.insert(alarm.member),
+            false => self.full_members.remove(&alarm.member) || is_new,
         }
     }
 
     pub(crate) fn remove(&mut self, alarm: AlarmMember) -> bool {
         if alarm.alarm == AlarmType::NO_SPACE {
-            self.full_disks.remove(&alarm.member);
+            self.full_members.remove(&alarm.member);
         }
         if self.following == Some(alarm) {
             self.following = None;
@@ -115,13 +117,13 @@ impl Tables {
 
     /// Whether commands that grow the data are refused.
     pub fn is_out_of_space(&self) -> bool {
-        let full_disks = &self.alarms.full_disks;
-        if self.cluster_alarms(AlarmType::NO_SPACE).any(|it| !full_disks.contains(&it.member)) {
+        let full_members = &self.alarms.full_members;
+        if self.cluster_alarms(AlarmType::NO_SPACE).any(|it| !full_members.contains(&it.member)) {
             return true;
         }
         let voters = || self.members.iter().filter(|member| !member.is_learner);
-        let has_room = |member: &&Member| !full_disks.contains(&member.member_id());
-        !full_disks.is_empty() && voters().filter(has_room).count() * 2 <= voters().count()
+        let has_space = |member: &&Member| !full_members.contains(&member.member_id());
+        !full_members.is_empty() && voters().filter(has_space).count() * 2 <= voters().count()
     }
 
     /// Refuses a command that an active alarm forbids. Corruption comes first, as in etcd.
@@ -153,8 +155,8 @@ impl Keyspace {
                 self.clear_alarm(alarm);
             }
         }
-        // Only its own member clears the alarm of a disk. Below level 4, that of a removed voter stays.
-        for member in self.tables.alarms.full_disks.clone() {
+        // Only a full member itself clears its alarm. Below level 4, that of a removed voter stays.
+        for member in self.tables.alarms.full_members.clone() {
             if self.tables.format_level >= FormatLevel::REPAIR
                 && self.tables.members.was_removed(member)
             {
@@ -299,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn full_disks_refuse_writes_when_no_majority_has_room() {
+    fn full_members_refuse_writes_when_no_majority_has_space() {
         for (count, enough) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3)] {
             let mut tables = voters(count);
             for full in 1..=count {
@@ -313,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quota_counts_more_than_a_disk() {
+    fn the_quota_counts_more_than_a_full_member() {
         let mut tables = voters(3);
         tables.alarms.insert(no_space(1), true);
         assert!(tables.alarms.insert(no_space(1), false), "its row changes");

@@ -48,7 +48,8 @@ impl Prices {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ApplyCost {
     pub bytes: u64,
-    /// The part of [`ApplyRoom::leased_bytes`](crate::memory_room::ApplyRoom) for the deleted keys.
+    /// The part of [`ApplyLimits::leased_bytes`](crate::memory_planner::ApplyLimits) for the
+    /// deleted keys.
     pub leased_bytes: u64,
     pub deleted_keys: u64,
 }

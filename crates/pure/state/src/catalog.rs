@@ -251,8 +251,8 @@ impl Catalog {
 
     /// The id of the next keyspace.
     pub(crate) fn next_id(&self) -> Result<KeyspaceId, Refusal> {
-        let has_room = self.tenants().count() < KEYSPACES_MAX;
-        let id = self.last_id.0.checked_add(1).filter(|_| has_room);
+        let has_space = self.tenants().count() < KEYSPACES_MAX;
+        let id = self.last_id.0.checked_add(1).filter(|_| has_space);
         id.map(KeyspaceId).ok_or(Refusal::TooManyKeyspaces)
     }
 

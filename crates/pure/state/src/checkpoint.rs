@@ -2,7 +2,7 @@
 //!
 //! It contains rows and records, not pages, so that each engine can read what another wrote. One view always
 //! gives the same bytes. Two members at the same applied index have the same data, but their bytes may differ: each
-//! removes the versions below a compaction at its own pace, and writes those that are left.
+//! removes the versions below a compaction at its own speed, and writes those that are left.
 //!
 //! ```text
 //! stream    METACKPT  version=1   chunk chunk chunk …                    length ≡ 0 mod 512

@@ -301,10 +301,10 @@ impl SectionSize {
     /// # Panics
     /// If no such entry was counted.
     pub fn take(&mut self, bytes: u64) {
-        let SectionSize { entries, bytes: held } = *self;
+        let SectionSize { entries, bytes: total } = *self;
         assert!(
-            entries > 0 && held >= bytes,
-            "removed {bytes} of {held} bytes in {entries} entries"
+            entries > 0 && total >= bytes,
+            "removed {bytes} of {total} bytes in {entries} entries"
         );
         self.entries -= 1;
         self.bytes -= bytes;

@@ -88,7 +88,7 @@ mod tests {
 
         fn alarm(&mut self, action: i32) {
             let alarm = AlarmType::FOLLOWING.number();
-            let alarm = Alarm { action, member: 0, alarm, is_disk: false };
+            let alarm = Alarm { action, member: 0, alarm, is_member_full: false };
             self.apply(Operation::Alarm(alarm)).expect("alarms are always admitted");
         }
     }

@@ -25,7 +25,7 @@ pub mod gaps;
 pub mod keyspace;
 pub mod lease;
 pub mod members;
-pub mod memory_room;
+pub mod memory_planner;
 pub mod mvcc;
 pub mod placement;
 pub mod recovery;

@@ -38,7 +38,7 @@ const USUAL_KEY: SectionSize = SectionSize { entries: 1, bytes: 45 };
 const SHARED_STEP_PARTS: u64 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemoryRoom {
+pub enum MemoryStatus {
     Enough,
     /// New data waits.
     Scarce,
@@ -48,9 +48,9 @@ pub enum MemoryRoom {
     Stuck,
 }
 
-impl MemoryRoom {
+impl MemoryStatus {
     /// In the order of their numbers.
-    pub const ALL: [MemoryRoom; 4] = [Self::Enough, Self::Scarce, Self::Full, Self::Stuck];
+    pub const ALL: [MemoryStatus; 4] = [Self::Enough, Self::Scarce, Self::Full, Self::Stuck];
 }
 
 /// A measurement of the process and the data.
@@ -72,8 +72,8 @@ pub struct MemoryUsage {
     pub leased_bytes: u64,
     pub versions: u64,
     pub live_keys: u64,
-    /// The least room of the other voters.
-    pub others: Option<SharedRoom>,
+    /// The least free memory of the other voters.
+    pub others: Option<FreeMemory>,
 }
 
 impl MemoryUsage {
@@ -85,24 +85,24 @@ impl MemoryUsage {
 
 /// What a member tells the others, because it must apply what they admit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SharedRoom {
+pub struct FreeMemory {
     /// For deletions.
     pub free_bytes: u64,
     /// The data must not grow.
     pub is_filled: bool,
 }
 
-impl SharedRoom {
+impl FreeMemory {
     #[must_use]
-    pub fn least(self, other: SharedRoom) -> SharedRoom {
-        SharedRoom {
+    pub fn least(self, other: FreeMemory) -> FreeMemory {
+        FreeMemory {
             free_bytes: self.free_bytes.min(other.free_bytes),
             is_filled: self.is_filled || other.is_filled,
         }
     }
 
     /// Whether the difference is worth a message.
-    pub fn differs_from(self, other: SharedRoom) -> bool {
+    pub fn differs_from(self, other: FreeMemory) -> bool {
         let step_bytes = (self.free_bytes / SHARED_STEP_PARTS).max(OVERDRAFT_BYTES / 2);
         self.is_filled != other.is_filled || self.free_bytes.abs_diff(other.free_bytes) > step_bytes
     }
@@ -118,7 +118,7 @@ pub struct MemoryLimits {
 
 /// The memory for what commands make the applier allocate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ApplyRoom {
+pub struct ApplyLimits {
     pub free_bytes: u64,
     /// The part of it that is set aside for the end of leases. It may be more than that.
     pub leased_bytes: u64,
@@ -126,7 +126,7 @@ pub struct ApplyRoom {
     pub prices: Prices,
 }
 
-impl ApplyRoom {
+impl ApplyLimits {
     /// The most that a command with this cost may take.
     pub fn bytes_for(&self, cost: ApplyCost) -> u64 {
         let unreserved = self.free_bytes.saturating_sub(self.leased_bytes);
@@ -157,12 +157,12 @@ impl MemoryPlanner {
         }
     }
 
-    /// The room of this member alone, after [`MemoryPlanner::plan`].
-    pub fn shared(&self, usage: MemoryUsage) -> SharedRoom {
+    /// The free memory of this member alone, after [`MemoryPlanner::plan`].
+    pub fn shared(&self, usage: MemoryUsage) -> FreeMemory {
         // Its clients do not restrict those of the others.
         let used_bytes = usage.used_bytes.saturating_sub(usage.traffic_bytes);
         let free_bytes = self.free_bytes(MemoryUsage { used_bytes, ..usage });
-        SharedRoom { free_bytes, is_filled: self.is_filled }
+        FreeMemory { free_bytes, is_filled: self.is_filled }
     }
 
     /// Whether new data must be rejected for another voter. One with a much smaller limit, or
@@ -192,10 +192,10 @@ impl MemoryPlanner {
         limit_bytes.saturating_sub(usage.leased_bytes + buffer_bytes.max(reserve_bytes / 2))
     }
 
-    pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyRoom {
+    pub fn plan_applying(&mut self, usage: MemoryUsage, prices: Prices) -> ApplyLimits {
         let MemoryUsage { leased_bytes, versions, live_keys, others, .. } = usage;
 
-        // A voter with much less room has a smaller limit, or another engine.
+        // A voter with much less free memory has a smaller limit, or another engine.
         let own_bytes = self.free_bytes(usage);
         let least_bytes = own_bytes.saturating_sub(self.limits.reserve_bytes);
         let free_bytes = others.map_or(own_bytes, |it| it.free_bytes.clamp(least_bytes, own_bytes));
@@ -212,10 +212,10 @@ impl MemoryPlanner {
 
         let drawn_bytes = (versions - paid_versions) * prices.of_deleting(USUAL_KEY);
         let overdraft_bytes = OVERDRAFT_BYTES.saturating_sub(drawn_bytes);
-        ApplyRoom { free_bytes, leased_bytes, overdraft_bytes, prices }
+        ApplyLimits { free_bytes, leased_bytes, overdraft_bytes, prices }
     }
 
-    pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryRoom {
+    pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryStatus {
         let MemoryUsage { traffic_bytes, data_bytes, is_large, has_garbage, .. } = usage;
         let used_bytes = usage.claimed_bytes();
         let MemoryLimits { limit_bytes, reserve_bytes, capacity_bytes } = self.limits;
@@ -240,17 +240,17 @@ impl MemoryPlanner {
         let full_ms = lasts(&mut self.full_since_ms, is_filled && !has_garbage);
 
         match (scarce_ms, full_ms) {
-            (None, _) => MemoryRoom::Enough,
-            (_, Some(FULL_AFTER_MS..)) => MemoryRoom::Full,
-            (Some(STUCK_AFTER_MS..), _) => MemoryRoom::Stuck,
-            _ => MemoryRoom::Scarce,
+            (None, _) => MemoryStatus::Enough,
+            (_, Some(FULL_AFTER_MS..)) => MemoryStatus::Full,
+            (Some(STUCK_AFTER_MS..), _) => MemoryStatus::Stuck,
+            _ => MemoryStatus::Scarce,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::MemoryRoom::{Enough, Full, Scarce, Stuck};
+    use super::MemoryStatus::{Enough, Full, Scarce, Stuck};
     use super::*;
 
     fn planner(limit_bytes: u64, reserve_bytes: u64) -> MemoryPlanner {
@@ -265,18 +265,18 @@ mod tests {
 
     #[test]
     fn only_an_engine_with_files_keeps_more_buffers_for_the_end_of_leases() {
-        let room = |is_resident| {
+        let status = |is_resident| {
             let usage = MemoryUsage { leased_bytes: 35 << 20, is_resident, ..usage(314 << 20, 0) };
             planner(384 << 20, 48 << 20).plan(0, usage)
         };
 
-        assert_eq!([true, false].map(room), [Enough, Scarce]);
+        assert_eq!([true, false].map(status), [Enough, Scarce]);
     }
 
     #[test]
     fn what_a_compaction_frees_is_writable_although_the_process_does_not_shrink() {
         let mut planner = planner(800, 100);
-        for (second, (used, data, room)) in (0..).zip([
+        for (second, (used, data, status)) in (0..).zip([
             (700, 600, Enough),
             (710, 610, Scarce),
             (710, 610, Full),
@@ -286,13 +286,13 @@ mod tests {
             (750, 30, Enough),
             (751, 30, Scarce),
         ]) {
-            assert_eq!(planner.plan(1000 * second, usage(used, data)), room, "at {second} s");
+            assert_eq!(planner.plan(1000 * second, usage(used, data)), status, "at {second} s");
         }
     }
 
     #[test]
-    fn empty_caches_leave_no_more_room_than_full_ones() {
-        let room = |used_mib: u64, unfilled_mib: u64| {
+    fn empty_caches_leave_no_more_memory_than_full_ones() {
+        let status = |used_mib: u64, unfilled_mib: u64| {
             let mut planner = planner(128 << 20, 16 << 20);
             let usage = MemoryUsage {
                 unfilled_bytes: unfilled_mib << 20,
@@ -303,8 +303,8 @@ mod tests {
             (planner.plan(0, usage), free_bytes >> 20)
         };
 
-        assert_eq!([room(113, 0), room(103, 10)], [(Scarce, 3); 2]);
-        assert_eq!([room(103, 0), room(53, 50)], [(Enough, 13); 2]);
+        assert_eq!([status(113, 0), status(103, 10)], [(Scarce, 3); 2]);
+        assert_eq!([status(103, 0), status(53, 50)], [(Enough, 13); 2]);
     }
 
     #[test]
@@ -313,7 +313,7 @@ mod tests {
         let of_fuller = MemoryUsage { traffic_bytes: 20 << 20, ..usage(730 << 20, 600 << 20) };
         fuller.plan(0, of_fuller);
         let shared = fuller.shared(of_fuller);
-        assert_eq!(shared, SharedRoom { free_bytes: 42 << 20, is_filled: true });
+        assert_eq!(shared, FreeMemory { free_bytes: 42 << 20, is_filled: true });
 
         let mut emptier = planner(800 << 20, 100 << 20);
         let of_emptier = MemoryUsage { others: Some(shared), ..usage(650 << 20, 600 << 20) };
@@ -341,8 +341,8 @@ mod tests {
             usage(790, 350),
         ] {
             let mut planner = planner(800, 100);
-            let rooms = [0, 9_000, 10_000].map(|now_ms| planner.plan(now_ms, usage));
-            assert_eq!(rooms, [Scarce, Scarce, Stuck], "{usage:?}");
+            let statuses = [0, 9_000, 10_000].map(|now_ms| planner.plan(now_ms, usage));
+            assert_eq!(statuses, [Scarce, Scarce, Stuck], "{usage:?}");
         }
     }
 
@@ -355,9 +355,9 @@ mod tests {
             capacity_bytes: 500,
         });
 
-        let rooms = [(0, 600), (1000, 600), (2000, 500)];
-        let rooms = rooms.map(|(now_ms, data)| planner.plan(now_ms, usage(720, data)));
-        assert_eq!(rooms, [Scarce, Full, Enough]);
+        let statuses = [(0, 600), (1000, 600), (2000, 500)];
+        let statuses = statuses.map(|(now_ms, data)| planner.plan(now_ms, usage(720, data)));
+        assert_eq!(statuses, [Scarce, Full, Enough]);
     }
 
     #[test]
@@ -365,15 +365,15 @@ mod tests {
         let mut planner = planner(800 << 20, 80 << 20);
         let leased =
             |mib: u64| MemoryUsage { leased_bytes: mib << 20, ..usage(500 << 20, 400 << 20) };
-        let rooms = [(0, 252), (1000, 253), (2000, 253)];
+        let statuses = [(0, 252), (1000, 253), (2000, 253)];
         assert_eq!(
-            rooms.map(|(now_ms, mib)| planner.plan(now_ms, leased(mib))),
+            statuses.map(|(now_ms, mib)| planner.plan(now_ms, leased(mib))),
             [Enough, Scarce, Full]
         );
 
-        let room = planner.plan_applying(leased(252), Prices::WITH_FILES);
+        let limits = planner.plan_applying(leased(252), Prices::WITH_FILES);
         let for_deleting = |mib: u64| ApplyCost { leased_bytes: mib << 20, ..ApplyCost::default() };
-        assert_eq!([0, 252].map(|mib| room.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
+        assert_eq!([0, 252].map(|mib| limits.bytes_for(for_deleting(mib)) >> 20), [1, 252]);
     }
 
     #[test]

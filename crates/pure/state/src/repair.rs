@@ -113,7 +113,7 @@ pub struct LeaderNote {
     pub completed: Vec<u64>,
     /// The members that have met the limit of the budget.
     #[prost(btree_map = "uint64, enumeration(Cause)", tag = "5")]
-    pub held: BTreeMap<u64, i32>,
+    pub over_budget: BTreeMap<u64, i32>,
 }
 
 impl LeaderNote {
@@ -183,7 +183,7 @@ pub struct Repairs {
     pub recent: Vec<Repair>,
     /// The members that have met the limit of the budget. Only [`AllowRepair`] lifts it.
     #[prost(btree_map = "uint64, enumeration(Cause)", tag = "3")]
-    pub held: BTreeMap<u64, i32>,
+    pub over_budget: BTreeMap<u64, i32>,
     /// The members whose repair a person has allowed. That ends when the member runs without a fault: a permission that is left over
     /// would let a later rollout replace a majority.
     #[prost(uint64, repeated, tag = "4")]
@@ -214,7 +214,7 @@ impl Repairs {
         self.recent.iter().rfind(|repair| repair.member == member.0).filter(|it| !it.is_complete)
     }
 
-    /// Whether the budget has room for another repair of this member.
+    /// Whether the budget allows another repair of this member.
     pub fn has_budget(&self, member: &Member, members: &Members, now: ClusterTime) -> bool {
         if self.allowed.contains(&member.id) {
             return true;
@@ -224,7 +224,7 @@ impl Repairs {
         let of_voters = counted().filter(|repair| repair.is_of_voter).map(|repair| repair.member);
         let repaired: BTreeSet<u64> = of_voters.chain([member.id]).collect();
         let is_minority = repaired.len() * 2 < members.iter().filter(|it| !it.is_learner).count();
-        !self.held.contains_key(&member.id)
+        !self.over_budget.contains_key(&member.id)
             && own_count < REPAIRS_PER_MEMBER_MAX
             && (member.is_learner || is_minority)
     }
@@ -267,14 +267,16 @@ impl Keyspace {
         repairs.allowed.retain(|member| !note.completed.contains(member));
         note.repairs.into_iter().for_each(|repair| repairs.begin(Repair { index, ..repair }));
         // The leader may have decided this just before a person's command.
-        repairs.held.extend(note.held.into_iter().filter(|(id, _)| !repairs.allowed.contains(id)));
+        repairs
+            .over_budget
+            .extend(note.over_budget.into_iter().filter(|(id, _)| !repairs.allowed.contains(id)));
         self.set_repairs(repairs);
     }
 
     pub(crate) fn allow_repair(&mut self, AllowRepair { member }: AllowRepair) -> CommandResult {
         self.tables.members.get(MemberId(member)).ok_or(Refusal::MemberNotFound)?;
         let mut repairs = Repairs::clone(&self.tables.repairs);
-        repairs.held.remove(&member);
+        repairs.over_budget.remove(&member);
         if !repairs.allowed.contains(&member) {
             repairs.allowed.push(member);
         }
@@ -286,7 +288,7 @@ impl Keyspace {
     pub(crate) fn set_repairs(&mut self, mut repairs: Repairs) {
         let is_present = |member: &u64| self.tables.members.get(MemberId(*member)).is_some();
         repairs.registrations.retain(|member, _| is_present(member));
-        repairs.held.retain(|member, _| is_present(member));
+        repairs.over_budget.retain(|member, _| is_present(member));
         repairs.allowed.retain(is_present);
         if repairs != *self.tables.repairs {
             let key = Bytes::from_static(meta::REPAIRS);
@@ -315,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_has_room_for_a_minority_of_the_voters_and_three_repairs_of_each() {
+    fn a_day_allows_a_minority_of_the_voters_and_three_repairs_of_each() {
         assert!(has_budget(&after_repairs_of(&[1, 6]), 2, 0));
         let repairs = after_repairs_of(&[1, 1, 1, 2]);
         let at = |now_ms| [1, 2, 3, 6].map(|id| has_budget(&repairs, id, now_ms));
@@ -325,7 +327,8 @@ mod tests {
 
     #[test]
     fn time_does_not_lift_the_limit_of_a_member_that_has_met_it() {
-        let repairs = Repairs { held: [(3, Cause::Empty.into())].into(), ..Repairs::default() };
+        let repairs =
+            Repairs { over_budget: [(3, Cause::Empty.into())].into(), ..Repairs::default() };
         assert!(!has_budget(&repairs, 3, 9 * BUDGET_MS));
     }
 

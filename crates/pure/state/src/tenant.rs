@@ -233,11 +233,16 @@ impl Tenant {
         // As in etcd, the alarm names the member that has received the request.
         let member = cluster.members.iter().find(|member| request.id.is_of(member.member_id()));
         let (member, alarm) = (member.map_or(0, |member| member.id), AlarmType::NO_SPACE.number());
-        self.keyspace.apply_alarm(&Alarm { action: RAISE, member, alarm, is_disk: false })?;
+        self.keyspace.apply_alarm(&Alarm {
+            action: RAISE,
+            member,
+            alarm,
+            is_member_full: false,
+        })?;
         Err(Refusal::NoSpace)
     }
 
-    /// Clears the alarm of the quota, if there is room now.
+    /// Clears the alarm of the quota, if there is space now.
     pub(crate) fn quota_raised(&mut self) {
         if !self.fits(1) {
             return;

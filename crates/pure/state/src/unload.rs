@@ -1,4 +1,4 @@
-//! Frees the memory of a state before that of another member is loaded, so that a member never needs room for both.
+//! Frees the memory of a state before that of another member is loaded, so that a member never has both.
 //!
 //! | freed, in every keyspace | kept as last published |
 //! |---|---|

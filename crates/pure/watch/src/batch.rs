@@ -28,7 +28,7 @@ const LINEAR_EVENTS_MAX: usize = 16;
 pub struct EventBatch {
     events: Vec<BatchEvent>,
     groups: Vec<Group>,
-    held_bytes: usize,
+    memory_bytes: usize,
     by_key: OnceLock<Vec<u32>>,
 }
 
@@ -77,8 +77,8 @@ impl EventBatch {
         }
         let events: Vec<_> = events.into_iter().map(BatchEvent::new).collect();
         let events_bytes: usize = events.iter().map(|event| event.wire_bytes(true)).sum();
-        let held_bytes = size_of::<EventBatch>() + size_of_val(&events[..]) + events_bytes;
-        EventBatch { events, groups, held_bytes, by_key: OnceLock::new() }
+        let memory_bytes = size_of::<EventBatch>() + size_of_val(&events[..]) + events_bytes;
+        EventBatch { events, groups, memory_bytes, by_key: OnceLock::new() }
     }
 
     /// The first revision with events in the batch.
@@ -98,8 +98,8 @@ impl EventBatch {
 
     /// The most memory that it takes: its records, and the previous ones with their values.
     /// Queues of batches are limited by it.
-    pub fn held_bytes(&self) -> usize {
-        self.held_bytes
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// How many revisions it holds.
@@ -365,11 +365,11 @@ mod tests {
     }
 
     #[test]
-    fn a_previous_value_on_disk_counts_as_held_and_is_found_without_the_index() {
+    fn a_previous_value_on_disk_counts_as_memory_and_is_found_without_the_index() {
         let old = Record::put(0, b"k", fields(1, 1), &[7; 10_000]);
         let record = Record::put(0, b"k", fields(1, 2), b"v");
         let batch = EventBatch::new(vec![Event { record, previous: Some(old.without_value()) }]);
-        assert!(batch.held_bytes() > 10_000);
+        assert!(batch.memory_bytes() > 10_000);
         // Its index would have answered with the value.
         let history = OneValue(old.clone());
         assert!(matches!(batch.event(0).previous(&history, None), Err(EngineError::Interrupted)));

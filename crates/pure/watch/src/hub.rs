@@ -304,7 +304,7 @@ impl WatchHub {
         }
     }
 
-    /// The queue of `stream` had no room for the last message: sends the stream nothing until it rejoins. Returns the
+    /// The queue of `stream` had no space for the last message: sends the stream nothing until it rejoins. Returns the
     /// message that tells the stream to read the history. Must be called before the next turn is published.
     pub fn mark_lagging(&mut self, stream: StreamId) -> StreamInput {
         if let Some(&slot) = self.slots.get(&stream) {

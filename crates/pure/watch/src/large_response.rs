@@ -78,7 +78,7 @@ pub struct ResponseSize {
     pub event_bytes_max: usize,
     pub message_bytes_max: usize,
     /// The memory that [`LargeResponse::find_previous`] takes.
-    pub held_bytes: usize,
+    pub memory_bytes: usize,
 }
 
 impl LargeResponse {
@@ -141,7 +141,7 @@ impl LargeResponse {
             events_count: all.count,
             event_bytes_max,
             message_bytes_max: head_bytes + self.messages.iter().fold(0, |a, it| it.bytes.max(a)),
-            held_bytes: previous_count * size_of::<Previous>(),
+            memory_bytes: previous_count * size_of::<Previous>(),
         })
     }
 

@@ -20,7 +20,7 @@ use crate::large_response::LargeResponse;
 /// Source: <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 pub const MESSAGE_PREFIX_BYTES: usize = 5;
 
-/// A response of this size that follows another one makes room for a full outbox. Growing by steps would copy all values again.
+/// A response of this size that follows another one makes space for a full outbox. Growing by steps would copy all values again.
 const LARGE_RESPONSE_BYTES: usize = 16 << 10;
 
 /// A limited sequence of responses.
@@ -35,7 +35,7 @@ pub struct Outbox {
     /// The events in these responses.
     events: usize,
     bytes_max: usize,
-    room_bytes: usize,
+    limit_bytes: usize,
     responses_max: usize,
 }
 
@@ -50,19 +50,19 @@ impl Outbox {
             responses: 0,
             events: 0,
             bytes_max,
-            room_bytes: bytes_max,
+            limit_bytes: bytes_max,
             responses_max,
         }
     }
 
     /// Lowers its size while the transport has little memory.
-    pub fn set_room(&mut self, bytes: usize) {
-        self.room_bytes = bytes.clamp(1, self.bytes_max);
+    pub fn set_limit(&mut self, bytes: usize) {
+        self.limit_bytes = bytes.clamp(1, self.bytes_max);
     }
 
     /// Whether the transport has to take something before more is produced.
     pub fn is_full(&self) -> bool {
-        self.bytes.len() >= self.room_bytes
+        self.bytes.len() >= self.limit_bytes
             || self.responses >= self.responses_max
             || self.large.is_some()
     }
@@ -87,8 +87,8 @@ impl Outbox {
         self.events += count;
     }
 
-    /// Bytes held, prefixes included.
-    pub fn bytes_held(&self) -> usize {
+    /// The size of its responses, prefixes included.
+    pub fn memory_bytes(&self) -> usize {
         self.bytes.len()
     }
 
@@ -113,11 +113,14 @@ impl Outbox {
     /// Appends one response; `write` adds its bytes, at least `bytes_min`, and nothing else.
     pub(crate) fn push(&mut self, bytes_min: usize, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
-        let mut room = MESSAGE_PREFIX_BYTES + bytes_min;
-        if bytes_min >= LARGE_RESPONSE_BYTES && start > 0 && start + room > self.bytes.capacity() {
-            room += self.room_bytes.saturating_sub(start);
+        let mut needed_bytes = MESSAGE_PREFIX_BYTES + bytes_min;
+        if bytes_min >= LARGE_RESPONSE_BYTES
+            && start > 0
+            && start + needed_bytes > self.bytes.capacity()
+        {
+            needed_bytes += self.limit_bytes.saturating_sub(start);
         }
-        self.bytes.reserve(room);
+        self.bytes.reserve(needed_bytes);
         self.bytes.extend_from_slice(&[0; MESSAGE_PREFIX_BYTES]);
         write(&mut self.bytes);
         let message = self.bytes.len() - start - MESSAGE_PREFIX_BYTES;

@@ -93,13 +93,13 @@ impl QuietSpans {
     /// Notes the next revisions with changes.
     pub(crate) fn record(&mut self, changed: Range<Revision>, compacted: Revision) {
         if self.open_from < changed.start {
-            self.make_room(compacted);
+            self.make_space(compacted);
             self.closed.push(self.open_from..changed.start);
         }
         self.open_from = self.open_from.max(changed.end);
     }
 
-    fn make_room(&mut self, compacted: Revision) {
+    fn make_space(&mut self, compacted: Revision) {
         // The watchers in a span have lost the change at its end if that is compacted.
         if self.closed.first().is_some_and(|span| span.end < compacted) {
             self.closed.retain(|span| span.end >= compacted);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use state::apply_memory::{ApplyCost, Prices};
-use state::memory_room::ApplyRoom;
+use state::memory_planner::ApplyLimits;
 
 #[derive(Debug, Default)]
 pub struct ApplyBudget(Arc<Mutex<Account>>);
@@ -18,7 +18,7 @@ pub struct ApplyBudget(Arc<Mutex<Account>>);
 #[derive(Debug, Default)]
 struct Account {
     /// `None` without a limit.
-    room: Option<ApplyRoom>,
+    limits: Option<ApplyLimits>,
     queued_bytes: u64,
     /// The reservations that have ended since the last sample, and in the interval before. That
     /// sample may have been measured before their end.
@@ -34,7 +34,7 @@ pub struct ApplyReservation {
 
 /// Why a command does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NoApplyRoom {
+pub struct NoApplyMemory {
     /// The keys of the command that would fit.
     pub fitting_keys: u64,
     /// Other commands are in the way, and may turn out to need less.
@@ -43,32 +43,33 @@ pub struct NoApplyRoom {
 
 impl ApplyBudget {
     /// Takes a new sample.
-    pub fn set_room(&self, room: ApplyRoom) {
+    pub fn set_limits(&self, limits: ApplyLimits) {
         let mut account = self.0.lock();
-        account.room = Some(room);
+        account.limits = Some(limits);
         account.ended_bytes = [0, account.ended_bytes[0]];
     }
 
     /// `None` without a limit.
     pub fn prices(&self) -> Option<Prices> {
-        Some(self.0.lock().room?.prices)
+        Some(self.0.lock().limits?.prices)
     }
 
     /// # Errors
     /// The command does not fit with the others that the last sample may lack.
-    pub fn take(&self, cost: ApplyCost) -> Result<ApplyReservation, NoApplyRoom> {
+    pub fn take(&self, cost: ApplyCost) -> Result<ApplyReservation, NoApplyMemory> {
         let mut account = self.0.lock();
-        let room_for = |cost| account.room.map_or(u64::MAX, |room| room.bytes_for(cost));
+        let limit_for = |cost| account.limits.map_or(u64::MAX, |limits| limits.bytes_for(cost));
         let taken_bytes = account.queued_bytes + account.ended_bytes.iter().sum::<u64>();
 
-        if cost.bytes > room_for(cost).saturating_sub(taken_bytes) {
+        if cost.bytes > limit_for(cost).saturating_sub(taken_bytes) {
             // Fewer keys may have no lease at all, unless all have one.
             let is_all_leased = cost.leased_bytes >= cost.bytes;
-            let part_room_bytes = room_for(if is_all_leased { cost } else { ApplyCost::default() });
+            let part_limit_bytes =
+                limit_for(if is_all_leased { cost } else { ApplyCost::default() });
             let key_bytes = cost.bytes.div_ceil(cost.deleted_keys.max(1));
 
-            let fitting_keys = part_room_bytes.saturating_sub(taken_bytes) / key_bytes;
-            return Err(NoApplyRoom { fitting_keys, may_pass: cost.bytes <= room_for(cost) });
+            let fitting_keys = part_limit_bytes.saturating_sub(taken_bytes) / key_bytes;
+            return Err(NoApplyMemory { fitting_keys, may_pass: cost.bytes <= limit_for(cost) });
         }
         account.queued_bytes += cost.bytes;
         Ok(ApplyReservation { account: Arc::clone(&self.0), bytes: cost.bytes })
@@ -87,33 +88,33 @@ impl Drop for ApplyReservation {
 fn an_applied_deletion_counts_until_a_sample_contains_it() {
     let budget = ApplyBudget::default();
     let prices = Prices::WITH_FILES;
-    let room = ApplyRoom { free_bytes: 1000, leased_bytes: 0, overdraft_bytes: 0, prices };
+    let limits = ApplyLimits { free_bytes: 1000, leased_bytes: 0, overdraft_bytes: 0, prices };
     let cost = |keys| ApplyCost { bytes: 100 * keys, leased_bytes: 0, deleted_keys: keys };
     let refusal = |keys| budget.take(cost(keys)).err().map(|it| (it.fitting_keys, it.may_pass));
 
-    budget.set_room(room);
+    budget.set_limits(limits);
     assert_eq!(refusal(11), Some((10, false)));
 
     let queued = budget.take(cost(7)).expect("it fits");
-    (0..3).for_each(|_| budget.set_room(room));
+    (0..3).for_each(|_| budget.set_limits(limits));
     assert_eq!(refusal(4), Some((3, true)));
 
     drop(queued);
-    budget.set_room(room);
+    budget.set_limits(limits);
     assert_eq!(refusal(4), Some((3, true)));
 
-    budget.set_room(room);
+    budget.set_limits(limits);
     assert_eq!(refusal(10), None);
 }
 
 #[test]
 fn as_many_keys_fit_as_a_refusal_has_said() {
     let prices = Prices::WITH_FILES;
-    let room = ApplyRoom { free_bytes: 1000, leased_bytes: 3000, overdraft_bytes: 200, prices };
+    let limits = ApplyLimits { free_bytes: 1000, leased_bytes: 3000, overdraft_bytes: 200, prices };
 
     for (leased_key_bytes, fitting) in [(100, 10), (50, 2), (0, 2)] {
         let budget = ApplyBudget::default();
-        budget.set_room(room);
+        budget.set_limits(limits);
         let cost = |keys| ApplyCost {
             bytes: 100 * keys,
             leased_bytes: leased_key_bytes * keys,

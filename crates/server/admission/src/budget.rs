@@ -67,7 +67,7 @@ impl Budget {
         Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent, eighths, has_refused }))
     }
 
-    /// Records that somebody lacks room, so that stalled clients are closed.
+    /// Records that somebody lacks space, so that stalled clients are closed.
     pub fn note_wanted(&self) {
         self.root().0.has_refused.store(true, Ordering::Relaxed);
     }
@@ -87,7 +87,7 @@ impl Budget {
     }
 
     /// What it may still take within its share.
-    pub fn room(&self) -> u64 {
+    pub fn available(&self) -> u64 {
         self.free(0).unwrap_or(0)
     }
 
@@ -106,11 +106,11 @@ impl Budget {
     fn overdraw(&self, amount: u64) -> Option<Reservation> {
         let mut reservation = self.empty();
         reservation.force(amount);
-        self.has_room(amount).then_some(reservation)
+        self.is_within_limits(amount).then_some(reservation)
     }
 
     /// Whether no account up to the root is exceeded, apart from the amount `ignored`.
-    fn has_room(&self, ignored: u64) -> bool {
+    fn is_within_limits(&self, ignored: u64) -> bool {
         self.free(ignored).is_some() || self.is_modest(ignored)
     }
 
@@ -159,7 +159,7 @@ impl Reservation {
     #[must_use]
     pub fn grow(&mut self, amount: u64) -> bool {
         self.force(amount);
-        let fits = self.budget.has_room(0);
+        let fits = self.budget.is_within_limits(0);
         if !fits {
             self.budget.note_wanted();
             self.release(amount);
@@ -214,16 +214,16 @@ impl QueueBudget {
 }
 
 /// Bytes that keep a reservation until their last clone is dropped.
-pub fn hold(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(Held { bytes, _reservation: reservation })
+pub fn with_reservation(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(ReservedBytes { bytes, _reservation: reservation })
 }
 
-struct Held<R> {
+struct ReservedBytes<R> {
     bytes: Bytes,
     _reservation: R,
 }
 
-impl<R> AsRef<[u8]> for Held<R> {
+impl<R> AsRef<[u8]> for ReservedBytes<R> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -265,25 +265,25 @@ mod tests {
     }
 
     #[test]
-    fn greedy_connections_leave_room_for_a_modest_one_and_for_other_addresses() {
+    fn greedy_connections_leave_space_for_a_modest_one_and_for_other_addresses() {
         let root = Budget::new(16 << 20);
         let address = root.large_child(u64::MAX);
         let greedy = |_| take_all(&address.large_child(u64::MAX));
 
-        let mut held: Vec<_> = (0..50).map(greedy).collect();
+        let mut reserved: Vec<_> = (0..50).map(greedy).collect();
         assert!(address.large_child(u64::MAX).take(8192).is_some());
 
-        held.extend((0..1000).map(greedy));
+        reserved.extend((0..1000).map(greedy));
         assert_eq!(root.taken(), 15 << 20);
     }
 
     #[test]
-    fn many_greedy_addresses_leave_room_for_a_modest_one_and_stay_bounded() {
+    fn many_greedy_addresses_leave_space_for_a_modest_one_and_stay_bounded() {
         let root = Budget::new(100 << 20);
-        let mut held: Vec<_> = (0..40).map(|_| take_all(&root.child())).collect();
+        let mut reserved: Vec<_> = (0..40).map(|_| take_all(&root.child())).collect();
         assert!(root.child().child().take(4096).is_some());
         assert!(root.child().child().take(1 << 20).is_none());
-        held.extend((0..1000).map(|_| take_all(&root.child())));
+        reserved.extend((0..1000).map(|_| take_all(&root.child())));
         assert_eq!(root.taken(), (100 << 20) / 8 * 9);
     }
 
@@ -291,12 +291,12 @@ mod tests {
     fn a_child_can_have_a_smaller_size_and_a_root_another_one() {
         let root = Budget::new(1 << 30);
         assert_eq!(take_all(&root.child().large_child(7)).amount(), 7);
-        let mut held = root.take(100).expect("it fits");
+        let mut reserved = root.take(100).expect("it fits");
         root.set_max(50);
         assert!(root.take(1).is_none());
-        assert_eq!(held.release(51), 51);
-        assert!(root.take(1).is_some() && !held.grow(2));
-        assert_eq!(held.release(1000), 49);
+        assert_eq!(reserved.release(51), 51);
+        assert!(root.take(1).is_some() && !reserved.grow(2));
+        assert_eq!(reserved.release(1000), 49);
     }
 
     #[test]
@@ -311,7 +311,8 @@ mod tests {
     fn one_message_may_be_larger_than_the_budget() {
         let root = Budget::new(1000);
         let large =
-            hold("ab".into(), root.overdraw(2000).expect("nothing else is held")).slice(1..);
+            with_reservation("ab".into(), root.overdraw(2000).expect("nothing else is reserved"))
+                .slice(1..);
         assert!(root.overdraw(1).is_none());
         drop(large);
         assert!(root.overdraw(1).is_some());

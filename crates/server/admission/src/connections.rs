@@ -274,7 +274,7 @@ mod tests {
 
     use tokio::time::{Instant, timeout};
 
-    use state::memory_room::MemoryRoom;
+    use state::memory_planner::MemoryStatus;
 
     use tokio_util::sync::CancellationToken;
 
@@ -296,18 +296,18 @@ mod tests {
 
     /// Connects from one address until a connection waits or is rejected.
     async fn fill(slots: &Arc<EndpointSlots>, last: u8) -> Vec<(ConnectionSlot, Reservation)> {
-        let mut held = Vec::new();
+        let mut open = Vec::new();
         while let Ok(slot) = timeout(Duration::from_secs(1), slots.take()).await {
             let client = slot.client(&slots.admission.clients, Some([10, 0, 0, last].into()));
             let Some(counted) = slot.count_for(&client) else { break };
-            held.push((slot, counted));
+            open.push((slot, counted));
         }
-        held
+        open
     }
 
     fn free_memory_for(slots: &EndpointSlots, connections: u64) {
         let unused_bytes = slots.admission.shares().reserve + connections * CONNECTION_BYTES;
-        slots.admission.set_memory(unused_bytes, MemoryRoom::Enough);
+        slots.admission.set_memory(unused_bytes, MemoryStatus::Enough);
     }
 
     #[test]
@@ -363,7 +363,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_full_member_takes_only_the_connections_that_fit() {
         let (_limits, slots) = endpoint(1600);
-        slots.admission.set_memory(0, MemoryRoom::Full);
+        slots.admission.set_memory(0, MemoryStatus::Full);
 
         let crowd = fill(&slots, 7).await;
         assert_eq!((crowd.len(), fill(&slots, 8).await.len()), (60, 4));
@@ -375,15 +375,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_tenant_leaves_as_many_slots_as_it_takes_unless_it_has_a_limit() {
         let fill = async |slots: &Arc<EndpointSlots>, own_max| {
-            let (tenant, mut held) = (slots.admission.tenant(1), Vec::new());
+            let (tenant, mut open) = (slots.admission.tenant(1), Vec::new());
             loop {
                 let slot = slots.take().await;
                 if !slot.charge_to(&tenant, own_max) {
                     slot.until_rejected().await;
-                    assert_eq!(tenant.connections(), held.len() as u64);
-                    return held;
+                    assert_eq!(tenant.connections(), open.len() as u64);
+                    return open;
                 }
-                held.push(slot);
+                open.push(slot);
             }
         };
         let (_, slots) = endpoint(160);
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_longest_silent_connection_makes_room_for_a_new_one() {
+    async fn the_longest_silent_connection_makes_space_for_a_new_one() {
         let (_, slots) = endpoint(3);
         let busy = slots.take().await;
         let mut silent = Vec::new();

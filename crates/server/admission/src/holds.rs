@@ -143,7 +143,7 @@ impl Holds {
         self.removed_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// A write waits for room below the quota.
+    /// A write waits for space below the quota.
     pub fn want_quota(&self) {
         self.is_quota_wanted.store(true, Ordering::Relaxed);
     }

@@ -35,8 +35,8 @@ use std::time::Instant;
 
 use tokio::sync::watch;
 
-pub use applying::{ApplyBudget, ApplyReservation, NoApplyRoom};
-pub use budget::{Budget, QueueBudget, Reservation, hold};
+pub use applying::{ApplyBudget, ApplyReservation, NoApplyMemory};
+pub use budget::{Budget, QueueBudget, Reservation, with_reservation};
 pub use clients::tenant::TenantAccount;
 pub use clients::{Client, Clients};
 use connections::ConnectionSlot;
@@ -46,7 +46,7 @@ pub use monitor::{Monitor, Reading};
 pub use pool::{Pool, Running, Stopped};
 pub use shares::Shares;
 pub use stalled::{StalledClients, UnreadAccounts};
-use state::memory_room::MemoryRoom;
+use state::memory_planner::MemoryStatus;
 
 /// The three budgets of clients each get one of so many parts of the free memory.
 const FREE_MEMORY_PARTS: u64 = 3;
@@ -84,7 +84,7 @@ pub struct Admission {
     /// The most that one response may take of the free memory, or of the reserve.
     response_bytes: AtomicU64,
     backlog_bytes: AtomicU64,
-    room: AtomicU8,
+    status: AtomicU8,
     are_others_filled: AtomicBool,
 }
 
@@ -108,7 +108,7 @@ impl Admission {
             usable_bytes: AtomicU64::new(u64::MAX),
             response_bytes: AtomicU64::new(u64::MAX / 2),
             backlog_bytes: AtomicU64::new(shares.backlog),
-            room: AtomicU8::new(MemoryRoom::Enough as u8),
+            status: AtomicU8::new(MemoryStatus::Enough as u8),
             are_others_filled: AtomicBool::new(false),
             shares: watch::Sender::new(shares),
         }
@@ -131,7 +131,7 @@ impl Admission {
     }
 
     /// Takes a sample of the memory, and resizes the budgets to what is left.
-    pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
+    pub fn set_memory(&self, unused_bytes: u64, status: MemoryStatus) {
         let Shares {
             requests,
             requests_max,
@@ -151,7 +151,7 @@ impl Admission {
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
         self.usable_bytes.store(usable_bytes, Ordering::Relaxed);
         self.response_bytes.store(response_bytes, Ordering::Relaxed);
-        self.room.store(room as u8, Ordering::Relaxed);
+        self.status.store(status as u8, Ordering::Relaxed);
 
         let traffic_bytes = usable_bytes.max(traffic_min);
         self.backlog_bytes.store(backlog.min(traffic_bytes / BACKLOG_PARTS), Ordering::Relaxed);
@@ -168,7 +168,7 @@ impl Admission {
             let least = least_of(share);
 
             // It shrinks only as reservations end. One connection gets three quarters of it, and
-            // must not lose the room for its requests to its own open streams.
+            // must not lose the memory for its requests to its own open streams.
             let kept = (budget.taken() / 3 * 4 + least).min(budget.max());
             budget.set_max(size.max(kept).max(least));
         }
@@ -196,18 +196,18 @@ impl Admission {
     }
 
     /// Whether new data fits this member and the other voters.
-    pub fn room_for_data(&self) -> MemoryRoom {
-        match self.memory_room() {
-            MemoryRoom::Enough if self.are_others_filled.load(Ordering::Relaxed) => {
-                MemoryRoom::Full
+    pub fn memory_for_data(&self) -> MemoryStatus {
+        match self.memory_status() {
+            MemoryStatus::Enough if self.are_others_filled.load(Ordering::Relaxed) => {
+                MemoryStatus::Full
             }
             own => own,
         }
     }
 
     /// Whether new data fits this member, as of the last sample.
-    pub fn memory_room(&self) -> MemoryRoom {
-        MemoryRoom::ALL[usize::from(self.room.load(Ordering::Relaxed))]
+    pub fn memory_status(&self) -> MemoryStatus {
+        MemoryStatus::ALL[usize::from(self.status.load(Ordering::Relaxed))]
     }
 
     /// The limit less the memory of the process and the reserve, as of the last sample.
@@ -220,7 +220,7 @@ impl Admission {
         self.usable_bytes.load(Ordering::Relaxed)
     }
 
-    /// The room for entries that wait for the disk or the applier. A member may begin to catch up
+    /// The memory for entries that wait for the disk or the applier. A member may begin to catch up
     /// when deletions have taken a part of its reserve, so this shrinks too.
     pub fn backlog_bytes(&self) -> u64 {
         self.backlog_bytes.load(Ordering::Relaxed)
@@ -241,7 +241,7 @@ impl Admission {
 }
 
 /// One response may be larger than its budget. It counts for less than half of that, so it leaves
-/// room for smaller ones, but not for a second one of its size.
+/// space for smaller ones, but not for a second one of its size.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseLimit {
     pub bytes_max: u64,
@@ -249,7 +249,7 @@ pub struct ResponseLimit {
 }
 
 impl ResponseLimit {
-    /// What a response of this size counts for; `None` if the memory has no room for it.
+    /// What a response of this size counts for; `None` if it does not fit into the memory.
     pub fn charge_for(self, bytes: u64) -> Option<u64> {
         (bytes <= self.bytes_max).then(|| bytes.min(self.charged_max))
     }
@@ -263,7 +263,7 @@ mod tests {
     fn admission(flag: &str, unused_mib: u64) -> Admission {
         let loaded = config::Config::from_flags(&["--max-memory-bytes=536870912", flag]);
         let admission = Admission::new(Shares::new(&loaded.expect("valid").config.limits));
-        admission.set_memory(unused_mib << 20, MemoryRoom::Enough);
+        admission.set_memory(unused_mib << 20, MemoryStatus::Enough);
         admission
     }
 
@@ -285,13 +285,13 @@ mod tests {
     fn a_shrinking_budget_keeps_the_part_of_the_other_clients() {
         let admission = admission("--name=a", 482);
         let greedy = admission.requests.large_child(u64::MAX);
-        let held = greedy.take(greedy.room()).expect("it fits");
+        let reserved = greedy.take(greedy.available()).expect("it fits");
 
-        admission.set_memory(50 << 20, MemoryRoom::Enough);
+        admission.set_memory(50 << 20, MemoryStatus::Enough);
         assert!(admission.requests.large_child(u64::MAX).take(1 << 20).is_some());
 
-        drop(held);
-        admission.set_memory(50 << 20, MemoryRoom::Enough);
+        drop(reserved);
+        admission.set_memory(50 << 20, MemoryStatus::Enough);
         assert_eq!(admission.requests.max(), (47 << 20) / 4);
     }
 
@@ -301,7 +301,7 @@ mod tests {
         let connection = admission.requests.large_child(u64::MAX).large_child(u64::MAX);
         let _streams = connection.take(40 << 20).expect("it fits");
 
-        admission.set_memory(0, MemoryRoom::Full);
+        admission.set_memory(0, MemoryStatus::Full);
         assert!(connection.take(2 << 20).is_some());
         assert!(connection.take(8 << 20).is_none());
     }

@@ -4,7 +4,7 @@ mod huge_pages;
 mod limit;
 mod lock;
 
-use state::memory_room::{MemoryRoom, MemoryUsage};
+use state::memory_planner::{MemoryStatus, MemoryUsage};
 
 pub use huge_pages::disable_huge_pages;
 pub(crate) use limit::available;
@@ -16,20 +16,20 @@ pub fn used() -> Option<u64> {
     limit::bytes_after("RssAnon:", &std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
-/// Logs a change of the room for new data.
-pub fn log_room(room: MemoryRoom, usage: MemoryUsage, limit: u64) {
+/// Logs a change of the status.
+pub fn log_status(status: MemoryStatus, usage: MemoryUsage, limit: u64) {
     let used = usage.used_bytes;
-    let warning = match room {
-        MemoryRoom::Enough => {
+    let warning = match status {
+        MemoryStatus::Enough => {
             return tracing::info!(used, limit, "there is enough memory again");
         }
-        MemoryRoom::Scarce => {
+        MemoryStatus::Scarce => {
             "memory is scarce: new data and large requests are refused; delete or compact data, or raise the limit"
         }
-        MemoryRoom::Full => {
+        MemoryStatus::Full => {
             "the data fills the memory: new data is refused; delete or compact data, or raise the limit"
         }
-        MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
+        MemoryStatus::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
     };
 
     // They count as used.

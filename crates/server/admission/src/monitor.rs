@@ -1,7 +1,7 @@
 //! The one loop that samples the memory of the process and reads its limit again.
 //!
 //! ```text
-//! thread "memory" ─▶ Reading ─▶ the member: budgets, caches, the room for data and deletions
+//! thread "memory" ─▶ Reading ─▶ the member: budgets, caches, the limits for data and deletions
 //!        └▶ near the limit, the allocator returns its free pages
 //! ```
 //!

@@ -13,8 +13,8 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
-/// The limit of [`Pool::start_paced`]: enough that the threads have work while the callers are woken.
-const PACED_PER_THREAD: usize = 4;
+/// The limit of [`Pool::start_with_permit`]: enough that the threads have work while the callers are woken.
+const PERMITS_PER_THREAD: usize = 4;
 
 /// Clones share the threads.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub struct Pool(Arc<Threads>);
 /// The library's own pool for blocking work, apart from the runtimes that serve connections.
 struct Threads {
     runtime: Option<Runtime>,
-    paced: Semaphore,
+    permits: Semaphore,
 }
 
 /// The threads have ended, because the member stops.
@@ -35,8 +35,8 @@ impl Pool {
     pub fn new(name: &str, threads: usize) -> io::Result<Pool> {
         let mut builder = thread_group::runtime();
         builder.thread_name(name).max_blocking_threads(threads);
-        let paced = Semaphore::new(threads * PACED_PER_THREAD);
-        Ok(Pool(Arc::new(Threads { runtime: Some(builder.build()?), paced })))
+        let permits = Semaphore::new(threads * PERMITS_PER_THREAD);
+        Ok(Pool(Arc::new(Threads { runtime: Some(builder.build()?), permits })))
     }
 
     /// Begins `work`, which should read within the budget that it is given: that is cancelled together
@@ -53,22 +53,22 @@ impl Pool {
 
     /// Like [`Pool::start`], for large results, which would pile up while the caller's thread is busy. Only a few such calls are
     /// under way, each until that thread has seen its end. A caller that does not take its result delays nobody.
-    pub fn start_paced<T: Send + 'static>(
+    pub fn start_with_permit<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<ReadBudget>) -> T + Send + 'static,
     ) -> Running<Result<T, Stopped>> {
         let budget = Arc::new(ReadBudget::until_cancelled());
         let (pool, given) = (self.clone(), Arc::clone(&budget));
         let task = tokio::spawn(async move {
-            let _permit = pool.pace().await;
+            let _permit = pool.permit().await;
             pool.run(move |_| work(given)).await
         });
         Running { task, budget }
     }
 
     /// The same limit for a caller that is sure to take its result. It keeps the permit until then.
-    pub async fn pace(&self) -> SemaphorePermit<'_> {
-        self.0.paced.acquire().await.expect("it is never closed")
+    pub async fn permit(&self) -> SemaphorePermit<'_> {
+        self.0.permits.acquire().await.expect("it is never closed")
     }
 
     /// Does `work` and waits for it; see [`Pool::start`].
@@ -166,21 +166,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn paced_work_waits_for_the_thread_of_its_callers_but_not_for_a_caller() {
+    async fn work_with_a_permit_waits_for_the_thread_of_its_callers_but_not_for_a_caller() {
         let pool = Pool::new("reader", 1).expect("threads");
         let (open, gate) = mpsc::channel::<()>();
         let _blocked = pool.start(move |_| gate.recv());
         let (done, order) = mpsc::channel::<bool>();
-        let mut paced = Vec::new();
-        for _ in 0..3 * PACED_PER_THREAD {
+        let mut running = Vec::new();
+        for _ in 0..3 * PERMITS_PER_THREAD {
             let done = done.clone();
-            paced.push(pool.start_paced(move |_| done.send(true).is_ok()));
+            running.push(pool.start_with_permit(move |_| done.send(true).is_ok()));
         }
         tokio::spawn(async {}).await.expect("the tasks before it have begun");
         let _other = pool.start(move |_| done.send(false));
         drop(open);
-        assert_eq!(order.iter().take_while(|is_paced| *is_paced).count(), PACED_PER_THREAD);
-        assert_eq!(paced.last_mut().expect("several").finish().await, Ok(Ok(true)));
+        assert_eq!(order.iter().take_while(|has_permit| *has_permit).count(), PERMITS_PER_THREAD);
+        assert_eq!(running.last_mut().expect("several").finish().await, Ok(Ok(true)));
     }
 
     #[tokio::test]

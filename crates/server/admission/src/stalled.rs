@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::Budget;
 
 /// A client that has taken no byte for so long has stalled. On a slow link, its socket still has
-/// room for a write every few seconds.
+/// space for a write every few seconds.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Below one of so many parts of a budget, even the largest response fits.
@@ -88,13 +88,14 @@ impl<T> StalledClients<T> {
 
         let is_stalled = |entry: &mut Entry<T>| {
             let UnreadAccounts { streams, lists, has_progressed } = &*entry.accounts;
-            let holds = [streams, lists].map(|account| account.taken() > 0);
-            if has_progressed.swap(false, Ordering::Relaxed) || holds == [false; 2] {
+            let has_taken = [streams, lists].map(|account| account.taken() > 0);
+            if has_progressed.swap(false, Ordering::Relaxed) || has_taken == [false; 2] {
                 entry.idle_since = None;
                 return false;
             }
 
-            let is_in_the_way = holds.into_iter().zip(are_wanted).any(|both| both == (true, true));
+            let is_in_the_way =
+                has_taken.into_iter().zip(are_wanted).any(|both| both == (true, true));
             now >= *entry.idle_since.get_or_insert(now) + IDLE_MAX && is_in_the_way
         };
         entries.extract_if(.., is_stalled).filter_map(|entry| entry.connection.upgrade()).collect()

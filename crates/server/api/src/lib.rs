@@ -12,7 +12,7 @@
 //! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
 //! JSON and REST share these checks, because they call it.
 //!
-//! For example `put` without a key: the quota has room, [`validate::put`](calls::keyspace::validate::put) says
+//! For example `put` without a key: the quota has space, [`validate::put`](calls::keyspace::validate::put) says
 //! [`EtcdError::EmptyKey`], and every adapter tells its client `etcdserver: key is not provided`.
 //!
 //! It does not know sockets or encodings. Of the headers, [`Caller`] contains what identifies the client.
@@ -47,7 +47,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use futures_util::future::BoxFuture;
 use state::alarms::Quota;
 use state::command::{Operation, Principal};
-use state::memory_room::MemoryRoom;
+use state::memory_planner::MemoryStatus;
 use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -308,7 +308,7 @@ impl KeyspaceApi {
         if cost_bytes == 0 {
             return Ok(());
         }
-        if self.shared.admission.room_for_data() != MemoryRoom::Enough {
+        if self.shared.admission.memory_for_data() != MemoryStatus::Enough {
             self.wait_for_memory().await?;
         }
         if self.store.quota_available(cost_bytes)

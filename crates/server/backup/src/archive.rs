@@ -9,7 +9,7 @@
 //! stopped, so a new leader or a restarted member continues there. [`storage::archive`] explains why that leaves no gap.
 //!
 //! A compaction must not remove changes that are in no backup yet. So each member holds them back (`history`), for a limited
-//! time, and while it has room. If that was not enough, a new full backup begins a new history.
+//! time, and while it has space. If that was not enough, a new full backup begins a new history.
 //!
 //! What another member has written is read back before it is continued: it may be damaged, or belong to another history
 //! of the cluster (`comparison`). Each history has a branch of its own (`branch`). A member that takes over reads all that a restore

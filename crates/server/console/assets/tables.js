@@ -31,7 +31,7 @@ export function showRows(table, rows = originals.get(table) ?? [...table.querySe
 }
 
 /**
- * A phone has no room for columns, so the style sheet shows each value alongside its heading.
+ * A phone has no space for columns, so the style sheet shows each value alongside its heading.
  * @param {Element} table
  */
 function labelCells(table) {

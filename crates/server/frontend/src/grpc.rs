@@ -383,7 +383,7 @@ impl Call<'_> {
             let request = receive_single(&api, &caller, &mut messages, method).await?;
             let reservation = messages.into_reservation();
             let request = decode(request, method.shape())?;
-            handler(api, caller, request).await?.hold(reservation)
+            handler(api, caller, request).await?.with_reservation(reservation)
         })
     }
 

@@ -128,7 +128,7 @@ pub struct ListenSettings {
     /// Connections from one address; `None` means nearly all.
     pub source_connections_max: Option<usize>,
     /// Leaves gRPC clients unconnected, on endpoints that will serve them later.
-    pub holds_grpc_clients: bool,
+    pub delays_grpc_clients: bool,
     /// The bytes that the other side may send on a stream before they are read.
     pub stream_window_bytes: u32,
 }
@@ -152,7 +152,7 @@ impl ListenSettings {
             admission: Arc::clone(admission),
             connections: admission.shares().connection_counts(config),
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
-            holds_grpc_clients: false,
+            delays_grpc_clients: false,
             stream_window_bytes: protocol::STREAM_WINDOW_BYTES,
         }
     }

@@ -9,7 +9,7 @@
 //! | [`engine_controls`] | what an engine provides: saving, its needs of disk space, upkeep, its use of memory |
 //! | `snapshot_method`, `flush_method` | implement these for each engine |
 //! | `unused_files` | takes their place while RocksDB is not open for writing |
-//! | `sweep_pace` | limits the time for the removal of compacted versions |
+//! | `sweep_schedule` | limits the time for the removal of compacted versions |
 //! | `pressure` | ends the holds on old data when quota, memory or disk run short |
 //! | `compaction_times`, `lease_counts`, `table_changes` | feed the metrics and the log |
 
@@ -24,7 +24,7 @@ mod lease_counts;
 mod pressure;
 pub(crate) mod snapshot_method;
 pub(crate) mod state_saver;
-mod sweep_pace;
+mod sweep_schedule;
 mod table_changes;
 #[cfg(feature = "rocksdb")]
 mod unused_files;

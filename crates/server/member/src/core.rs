@@ -357,7 +357,7 @@ impl Core {
             }
             PeerMessage::Applier(message) => ApplierInput::Peer { from, message }.into(),
             PeerMessage::Traced(traced) if traces::are_on() => ApplierMessage::Traced(traced),
-            PeerMessage::Traced(_) | PeerMessage::Room(_) => return,
+            PeerMessage::Traced(_) | PeerMessage::FreeMemory(_) => return,
         };
         self.to_applier.extend([message, ApplierMessage::Release(memory)]);
     }

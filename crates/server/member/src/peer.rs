@@ -49,7 +49,7 @@ use replication::peer::PeerMessage;
 use replication::roster::Roster;
 use state::engine::{EngineError, EngineView};
 use state::members::Members;
-use state::memory_room::SharedRoom;
+use state::memory_planner::FreeMemory;
 use state::view::{Reader, Tables};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Stamp};
@@ -64,6 +64,7 @@ mod callers;
 mod compression;
 pub mod etcd;
 mod frames;
+mod free_memory;
 mod hashes;
 pub(crate) mod headers;
 pub(crate) mod incoming;
@@ -76,7 +77,6 @@ mod releases;
 pub(crate) mod remaining_etcd;
 pub(crate) mod reports;
 pub(crate) mod requests;
-mod rooms;
 mod round_trips;
 pub(crate) mod sender;
 mod silence_limit;
@@ -139,7 +139,7 @@ struct Shared {
     /// Each outgoing queue may be as large as this budget.
     queue_budget: admission::Budget,
     releases: Mutex<releases::Releases>,
-    rooms: Mutex<rooms::Rooms>,
+    free_memory: Mutex<free_memory::PeerMemory>,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -198,7 +198,7 @@ impl Peers {
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
             queue_budget: admission.peers.clone(),
             releases: Mutex::default(),
-            rooms: Mutex::default(),
+            free_memory: Mutex::default(),
             snapshot_rate: config.log.snapshot_rate,
             reader: reader.clone(),
             catch_up: Arc::default(),
@@ -252,18 +252,18 @@ impl Peers {
     }
 
     /// Tells the other members how much memory this one has left.
-    pub(crate) fn share_room(&self, own: SharedRoom) {
-        let is_due = self.0.rooms.lock().take_own(Instant::now(), own);
+    pub(crate) fn share_free_memory(&self, own: FreeMemory) {
+        let is_due = self.0.free_memory.lock().take_own(Instant::now(), own);
         if is_due {
-            self.send_to_all(PeerLane::Control, &PeerMessage::Room(own).encode());
+            self.send_to_all(PeerLane::Control, &PeerMessage::FreeMemory(own).encode());
         }
     }
 
-    /// The least room of the other voters. A member without a vote must not stop the cluster.
-    pub(crate) fn room_of_others(&self) -> Option<SharedRoom> {
+    /// The least free memory of the other voters. A learner must not stop the cluster.
+    pub(crate) fn free_memory_of_others(&self) -> Option<FreeMemory> {
         let members = self.0.members.lock();
         let is_voter = |member| members.get(member).is_some_and(|it| !it.is_learner);
-        self.0.rooms.lock().least(Instant::now(), is_voter)
+        self.0.free_memory.lock().least(Instant::now(), is_voter)
     }
 
     /// The URLs of the members that have called this one.
@@ -277,7 +277,7 @@ impl Peers {
         self.0.links.lock().get(&member).map(|link| link.urls(&announced)).unwrap_or_default()
     }
 
-    /// Sends a message if there is room in its queue, and the connection is open or its next attempt succeeds.
+    /// Sends a message if there is space in its queue, and the connection is open or its next attempt succeeds.
     pub fn send(&self, to: MemberId, lane: PeerLane, message: Bytes) {
         let is_sent =
             self.0.links.lock().get(&to).is_some_and(|link| link.send(self, lane, message));

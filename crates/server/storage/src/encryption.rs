@@ -105,14 +105,14 @@ impl DataKeys {
         Ok(DataKeys { table: ArcSwap::from_pointee(table), names })
     }
 
-    /// Encrypts a unit in place. Its last [`SEAL_BYTES`] are room for the seal.
+    /// Encrypts a unit in place. Its last [`SEAL_BYTES`] are space for the seal.
     ///
     /// Only the same `context` can decrypt it: it says what the unit is, and where it belongs.
     pub(crate) fn seal(&self, context: &[u8], unit: &mut [u8]) {
         let table = self.table.load();
         let Run { id, key, count } = &*table.current;
         let count = count.fetch_add(1, Ordering::Relaxed);
-        let end = unit.len().checked_sub(SEAL_BYTES).expect("a unit has room for its seal");
+        let end = unit.len().checked_sub(SEAL_BYTES).expect("a unit has space for its seal");
         let (text, seal) = unit.split_at_mut(end);
         let tag = key.seal_in_place_separate_tag(nonce(count), Aad::from(context), text);
         let tag = tag.expect("a unit is shorter than 64 GiB");

@@ -24,7 +24,7 @@ use state::engine::{EngineError, EngineView};
 pub(crate) use sink::FileSink;
 pub use source::FileSource;
 
-use crate::read_back::Pace;
+use crate::read_back::Throttle;
 use crate::volume::Volume;
 
 /// Members exchange files only if they agree on this: the version of RocksDB, and that of the bytes and of the layout of the rows.
@@ -42,7 +42,7 @@ const PART_BYTES: usize = 128 << 10;
 /// Makes a [`FileSet`]. It waits for a flush, while another thread goes on committing.
 pub type Export = Box<dyn FnOnce() -> Result<FileSet, EngineError> + Send>;
 
-type Check = Box<dyn Fn(Pace<'_>) -> Result<(), EngineError> + Send + Sync>;
+type Check = Box<dyn Fn(Throttle<'_>) -> Result<(), EngineError> + Send + Sync>;
 
 /// A directory with the state at one entry. It is removed after this and its view are dropped.
 pub struct FileSet {

@@ -242,16 +242,16 @@ impl DurableFile for Box<dyn DurableFile> {
 ///
 /// A single sync at the end would write hundreds of megabytes at once, and every sync of the log
 /// would wait for it.
-pub(crate) struct PacedWriter<F: DurableFile> {
+pub(crate) struct SyncingWriter<F: DurableFile> {
     file: F,
     sync_bytes: u64,
     dirty_bytes: u64,
     written_bytes: u64,
 }
 
-impl<F: DurableFile> PacedWriter<F> {
-    pub(crate) fn new(file: F, sync_bytes: u64) -> PacedWriter<F> {
-        PacedWriter { file, sync_bytes, dirty_bytes: 0, written_bytes: 0 }
+impl<F: DurableFile> SyncingWriter<F> {
+    pub(crate) fn new(file: F, sync_bytes: u64) -> SyncingWriter<F> {
+        SyncingWriter { file, sync_bytes, dirty_bytes: 0, written_bytes: 0 }
     }
 
     pub(crate) fn written_bytes(&self) -> u64 {
@@ -263,7 +263,7 @@ impl<F: DurableFile> PacedWriter<F> {
     }
 }
 
-impl<F: DurableFile> Write for PacedWriter<F> {
+impl<F: DurableFile> Write for SyncingWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let bytes_max = usize::try_from(self.sync_bytes - self.dirty_bytes).unwrap_or(usize::MAX);
         let written = self.file.write(&bytes[..bytes.len().min(bytes_max)])?;
@@ -318,12 +318,13 @@ mod tests {
     }
 
     #[test]
-    fn a_paced_file_is_complete_for_every_sync_size() {
+    fn a_file_is_complete_for_every_sync_size() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let bytes: Vec<u8> = (0..10_000_u32).flat_map(u32::to_le_bytes).collect();
         for sync_bytes in [1_u64, 999, 4096, u64::MAX] {
-            let path = folder.path().join("paced");
-            let mut writer = PacedWriter::new(create_truncated(&path).expect("create"), sync_bytes);
+            let path = folder.path().join("file");
+            let mut writer =
+                SyncingWriter::new(create_truncated(&path).expect("create"), sync_bytes);
             let part = if sync_bytes == 1 { &bytes[..100] } else { &bytes[..] };
             for chunk in part.chunks(777) {
                 writer.write_all(chunk).expect("write");

@@ -20,11 +20,11 @@ pub(crate) const LOG_FILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Dirty bytes of a large file after which it is synced. The sync of the log waits behind at most
 /// this much; `examples/log_disk_bench.rs` measures it.
-pub(crate) const PACED_SYNC_BYTES: u64 = 1 << 20;
+pub(crate) const INCREMENTAL_SYNC_BYTES: u64 = 1 << 20;
 
 /// The same for the files that RocksDB writes.
 #[cfg(feature = "rocksdb")]
-pub(crate) const ROCKS_SYNC_BYTES: u64 = PACED_SYNC_BYTES;
+pub(crate) const ROCKS_SYNC_BYTES: u64 = INCREMENTAL_SYNC_BYTES;
 
 /// A manifest of a data directory has a few hundred bytes. A longer file is not ours, and is not
 /// read into memory.
@@ -37,5 +37,5 @@ pub(crate) const DATA_KEYS_MAX: usize = 400;
 /// Bytes of a backup that are read at a time.
 pub(crate) const BACKUP_READ_BYTES: usize = 1 << 20;
 
-/// The same as [`PACED_SYNC_BYTES`] for a restore, during which no log waits for the disk.
+/// The same as [`INCREMENTAL_SYNC_BYTES`] for a restore, during which no log waits for the disk.
 pub(crate) const RESTORE_SYNC_BYTES: u64 = 64 << 20;

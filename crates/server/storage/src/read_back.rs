@@ -24,7 +24,7 @@ pub(crate) const READ_BYTES: usize = 128 << 10;
 const ALIGNMENT_BYTES: usize = 4096;
 
 /// Gets the number of bytes that were just checked. It may sleep, or end the check, which then finds nothing.
-pub type Pace<'a> = &'a mut dyn FnMut(usize) -> ControlFlow<()>;
+pub type Throttle<'a> = &'a mut dyn FnMut(usize) -> ControlFlow<()>;
 
 /// A file does not have what was written to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,12 +52,12 @@ impl Damage {
 pub fn check_log(
     folder: &Path,
     durable: &DurableFiles,
-    pace: Pace<'_>,
+    throttle: Throttle<'_>,
 ) -> Result<Option<(SegmentId, Damage)>, FileError> {
     let mut end = durable.last_record + 1;
     for segment in durable.segments.iter().rev() {
         let path = segment_path(folder, segment.id);
-        match check_segment(&path, segment.id, end, pace) {
+        match check_segment(&path, segment.id, end, throttle) {
             Ok(ControlFlow::Continue(first_number)) => end = end.min(first_number),
             Ok(ControlFlow::Break(())) => break,
             Err(error) => return Ok(Some((segment.id, Damage::of(path, error)?))),
@@ -72,7 +72,7 @@ fn check_segment(
     path: &Path,
     id: SegmentId,
     end: u64,
-    pace: Pace<'_>,
+    throttle: Throttle<'_>,
 ) -> io::Result<ControlFlow<(), u64>> {
     let (mut file, mut bytes) = (UncachedFile::open(path)?, Vec::new());
     file.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut bytes)?;
@@ -90,7 +90,7 @@ fn check_segment(
             )));
         }
         offset += bytes.len();
-        if pace(bytes.len()).is_break() {
+        if throttle(bytes.len()).is_break() {
             return Ok(ControlFlow::Break(()));
         }
     }

@@ -58,7 +58,7 @@ mod cleaning;
 mod compaction_damage;
 mod contents;
 mod damage;
-mod deletion_pace;
+mod deletion_rate;
 mod flusher;
 mod folder;
 mod full_disk;

@@ -47,7 +47,7 @@ use crate::data_dir::DataDir;
 use crate::encryption::{DataKeys, SealedReader};
 use crate::files::FileError;
 use crate::folder::Folder;
-use crate::limits::PACED_SYNC_BYTES;
+use crate::limits::INCREMENTAL_SYNC_BYTES;
 
 use crate::pinned::PinnedDir;
 use compressed::CompressedFile;
@@ -150,7 +150,7 @@ impl SnapshotFiles {
         let files = SnapshotFiles {
             folder,
             path,
-            sync_bytes: PACED_SYNC_BYTES,
+            sync_bytes: INCREMENTAL_SYNC_BYTES,
             keys: None,
             claimant: None,
         };

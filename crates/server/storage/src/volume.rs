@@ -165,7 +165,7 @@ pub fn adjust_startup_space(folder: &Path, log: &Path) -> io::Result<()> {
 pub struct Reserve {
     folder: PathBuf,
     bytes: u64,
-    held: Mutex<Allocation>,
+    allocation: Mutex<Allocation>,
 }
 
 #[derive(Debug, Default)]
@@ -179,7 +179,7 @@ struct Allocation {
 impl Reserve {
     /// Takes the reserve.
     pub fn new(folder: PathBuf, bytes: u64) -> Reserve {
-        let reserve = Reserve { folder, bytes, held: Mutex::default() };
+        let reserve = Reserve { folder, bytes, allocation: Mutex::default() };
         reserve.take();
         reserve
     }
@@ -187,34 +187,34 @@ impl Reserve {
     /// Allocates the space, if the file system supports that. Of a nearly full one it takes what it has had before, or an eighth of
     /// the free space: a member that starts needs the rest for its log.
     pub fn take(&self) {
-        let mut held = self.held.lock();
-        if held.bytes == self.bytes {
+        let mut allocation = self.allocation.lock();
+        if allocation.bytes == self.bytes {
             return;
         }
-        let free_bytes = Volume::of(&self.folder).free_bytes.saturating_add(held.bytes);
+        let free_bytes = Volume::of(&self.folder).free_bytes.saturating_add(allocation.bytes);
         let bytes = match free_bytes / 2 >= self.bytes {
             true => self.bytes,
-            false => held.bytes_max.clamp(free_bytes / 8, free_bytes),
+            false => allocation.bytes_max.clamp(free_bytes / 8, free_bytes),
         };
-        if held.file.is_none() {
-            held.file = create_unnamed(&self.folder).ok();
+        if allocation.file.is_none() {
+            allocation.file = create_unnamed(&self.folder).ok();
         }
-        let held_bytes = held.bytes;
+        let before_bytes = allocation.bytes;
         let grows = |file: &File| {
             preallocate(file, bytes).unwrap_or_else(|_| {
                 // A failed allocation may keep all blocks that it has found.
-                let _ = file.set_len(held_bytes);
+                let _ = file.set_len(before_bytes);
                 false
             })
         };
-        if bytes > held.bytes && held.file.as_ref().is_some_and(grows) {
-            (held.bytes, held.bytes_max) = (bytes, bytes.max(held.bytes_max));
+        if bytes > allocation.bytes && allocation.file.as_ref().is_some_and(grows) {
+            (allocation.bytes, allocation.bytes_max) = (bytes, bytes.max(allocation.bytes_max));
         }
     }
 
     pub fn release(&self) {
-        let mut held = self.held.lock();
-        (held.file, held.bytes) = (None, 0);
+        let mut allocation = self.allocation.lock();
+        (allocation.file, allocation.bytes) = (None, 0);
     }
 
     /// Releases it unless a write of `bytes` fits well without it. A program that is still filling the disk would take it too.
@@ -232,7 +232,7 @@ impl Reserve {
     }
 
     /// What [`Reserve::release`] would free.
-    pub fn held_bytes(&self) -> u64 {
-        self.held.lock().bytes
+    pub fn allocated_bytes(&self) -> u64 {
+        self.allocation.lock().bytes
     }
 }

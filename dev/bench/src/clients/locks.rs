@@ -19,7 +19,7 @@ const REPETITIONS: usize = 40;
 const TTL_S: i64 = 600;
 /// The time that a waiter gets to start its watch. etcd serves a watch that starts in the past only
 /// every 100 ms, which must not count.
-const HOLD: Duration = Duration::from_millis(120);
+const LOCK_TIME: Duration = Duration::from_millis(120);
 
 struct Client {
     connection: Connection,
@@ -55,7 +55,7 @@ async fn hand_over(lock: LockResponse, holder: &Client, waiter: &Client) -> Resu
     let waiting = async { anyhow::Ok((waiter.lock().await?, Instant::now())) };
     let releasing = async {
         holder.wait_for_waiter().await?;
-        sleep(HOLD).await;
+        sleep(LOCK_TIME).await;
 
         let released = Instant::now();
         holder.unlock(lock).await?;

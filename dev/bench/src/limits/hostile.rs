@@ -30,7 +30,7 @@ use crate::report::{Report, Row};
 /// The maximum ratio of the p99 to that without them.
 const P99_RATIO_MAX: f64 = 1.5;
 /// The maximum memory for all of one kind.
-const HELD_MIB_MAX: f64 = 256.0;
+const GROWTH_MIB_MAX: f64 = 256.0;
 /// The same for [`CONNECTIONS_MAX`] open connections: the HTTP/2 library has two buffers of 16 KiB for each.
 const CONNECTIONS_MIB_MAX: f64 = 1024.0;
 
@@ -118,7 +118,7 @@ pub(super) async fn measure(
     // A first run to fill caches, which is not counted.
     alone_us(loaded, pace).await?;
     for kind in options.attacks().filter(|kind| *kind != Hostile::UnreadLists) {
-        let (mut ratios, mut held_mib) = (Vec::new(), 0f64);
+        let (mut ratios, mut growth_mib) = (Vec::new(), 0f64);
         let mut before_us = alone_us(loaded, pace).await?;
         for _ in 0..options.rounds {
             let before_mib = resident_mib(&loaded.server)?;
@@ -129,7 +129,7 @@ pub(super) async fn measure(
                 _ => tokio::time::sleep(SETTLE).await,
             }
             let beside_us = loaded.paced(pace).run().await?.p99_us();
-            held_mib = held_mib.max(resident_mib(&loaded.server)? - before_mib);
+            growth_mib = growth_mib.max(resident_mib(&loaded.server)? - before_mib);
             attack.stop()?;
             wait_until_idle(loaded).await?;
             let after_us = alone_us(loaded, pace).await?;
@@ -138,14 +138,14 @@ pub(super) async fn measure(
             before_us = after_us;
         }
         let what = format!("p99 of {} put/s during {}", options.rate, kind.name());
-        let detail = format!("p99 {before_us:.0} µs alone; {held_mib:.0} MiB for them");
+        let detail = format!("p99 {before_us:.0} µs alone; {growth_mib:.0} MiB for them");
         report.add(&Row::at_most(&what, median(ratios), P99_RATIO_MAX, "×", &detail))?;
         let mib_max = match kind {
             Hostile::IdleConnections => CONNECTIONS_MIB_MAX,
-            _ => HELD_MIB_MAX,
+            _ => GROWTH_MIB_MAX,
         };
         let what = format!("memory for {}", kind.name());
-        report.add(&Row::at_most(&what, held_mib, mib_max, " MiB", "maximum"))?;
+        report.add(&Row::at_most(&what, growth_mib, mib_max, " MiB", "maximum"))?;
     }
     Ok(())
 }

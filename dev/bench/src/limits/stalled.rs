@@ -21,7 +21,7 @@ use crate::process::Server;
 use crate::report::{Report, Row, units};
 
 /// The maximum memory for one of them.
-const HELD_MIB_MAX: f64 = 16.0;
+const GROWTH_MIB_MAX: f64 = 16.0;
 /// The maximum ratio of the p99 of others to that without them.
 const P99_RATIO_MAX: f64 = 1.2;
 /// Several streams make the memory of each measurable.
@@ -33,10 +33,10 @@ pub(super) async fn measure(
     options: &Options,
     report: &mut Report<'_>,
 ) -> Result<()> {
-    let held = stalled_list(loaded, options).await?;
+    let growth_mib = stalled_list(loaded, options).await?;
     let what = format!("memory held by a stream of {} keys that is not read", options.keys);
-    let row = Row::at_most(&what, held, HELD_MIB_MAX, " MiB", "maximum during the run");
-    report.add(&row.shown(units::size(held * units::MIB)))?;
+    let row = Row::at_most(&what, growth_mib, GROWTH_MIB_MAX, " MiB", "maximum during the run");
+    report.add(&row.shown(units::size(growth_mib * units::MIB)))?;
     stalled_watchers(loaded, options, report).await
 }
 
@@ -82,7 +82,7 @@ async fn stalled_watchers(
     let growth = |trials: &[Trial]| median(trials.iter().map(|trial| trial.growth_mib));
     let p99 = |trials: &[Trial]| median(trials.iter().map(|trial| trial.p99_us));
     #[expect(clippy::cast_precision_loss, reason = "a handful")]
-    let held = (growth(&with) - growth(&without)) / STALLED_WATCHERS as f64;
+    let growth_mib = (growth(&with) - growth(&without)) / STALLED_WATCHERS as f64;
     let detail = format!(
         "{} puts grow the server by {:.1} MiB, and by {:.1} MiB with {STALLED_WATCHERS} of them",
         options.rate * options.seconds,
@@ -91,8 +91,8 @@ async fn stalled_watchers(
     );
     report.add(&Row::at_most(
         "memory held by a watcher of all keys that is not read",
-        held,
-        HELD_MIB_MAX,
+        growth_mib,
+        GROWTH_MIB_MAX,
         " MiB",
         &detail,
     ))?;
@@ -107,10 +107,10 @@ async fn stalled_watchers(
 
 async fn trial(loaded: &Loaded, options: &Options, stalled: u64) -> Result<Trial> {
     let address = loaded.server.address;
-    let mut held = Vec::new();
+    let mut streams = Vec::new();
     for _ in 0..stalled {
         let connection = Connection::open(address).await?;
-        held.push(watch(&connection, &loaded.data).await?);
+        streams.push(watch(&connection, &loaded.data).await?);
     }
     let puts = loaded.paced(options.pace());
     let before = resident_mib(&loaded.server)?;
@@ -122,7 +122,7 @@ async fn trial(loaded: &Loaded, options: &Options, stalled: u64) -> Result<Trial
     puts.run().await?;
     let latencies = reader.join().map_err(|_| anyhow::anyhow!("the watcher panicked"))??;
     let growth_mib = resident_mib(&loaded.server)? - before;
-    drop(held);
+    drop(streams);
     Ok(Trial { growth_mib, p99_us: latencies.p99_us() })
 }
 

@@ -20,7 +20,7 @@ use crate::load::Data;
 const KEY_BYTES: usize = 64;
 /// Below the prime of [`Data::scattered`], so that it visits every key.
 const KEYS_MAX: u64 = 2_000_000_000;
-/// Leaves room for the prefix and the number.
+/// Leaves space for the prefix and the number.
 const RANDOM_BYTES_MAX: i64 = 52;
 
 #[derive(clap::Args, Clone, Copy, Debug)]

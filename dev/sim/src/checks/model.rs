@@ -184,7 +184,7 @@ impl Model {
         self.quota_bytes = quota_bytes;
     }
 
-    /// A higher quota that has room ends the alarm.
+    /// A higher quota that has space ends the alarm.
     pub(super) fn clear_alarm_for(&mut self, quota_bytes: Option<u64>) {
         if quota_bytes > self.quota_bytes && quota_bytes > Some(self.size_bytes() + 1) {
             self.alarm = None;

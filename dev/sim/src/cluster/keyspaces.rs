@@ -1,4 +1,4 @@
-//! The operator of the keyspaces. It finalizes the upgrade that they need, creates them, makes room in a full one, and deletes and
+//! The operator of the keyspaces. It finalizes the upgrade that they need, creates them, makes space in a full one, and deletes and
 //! restores one again and again.
 //!
 //! It decides by the committed state, and does not wait for replies. So its commands may be lost, repeated or late.
@@ -46,7 +46,7 @@ impl Cluster {
         let missing = missing.filter(|name| self.committed.keyspaces().id_of(name).is_none());
         let mut operations: Vec<Operation> =
             missing.map(|name| KeyspaceOperation::Create(self.configure(name)).into()).collect();
-        operations.extend(self.make_room());
+        operations.extend(self.make_space());
         operations.extend(self.change_temporary().map(Operation::from));
         self.propose_all(member, operations)
     }
@@ -73,21 +73,21 @@ impl Cluster {
     }
 
     /// Clears the alarm of a full keyspace, after a compaction or with a higher quota.
-    fn make_room(&mut self) -> Vec<Operation> {
+    fn make_space(&mut self) -> Vec<Operation> {
         let keyspaces = self.committed.keyspaces();
         let Some(id) = keyspaces.id_of(LIMITED) else { return Vec::new() };
         let model = keyspaces.model(id);
         let Some(member) = model.alarm().filter(|_| self.rng.bool()) else { return Vec::new() };
         self.report.rare.add(Rare::KeyspaceFull);
-        let room = if self.settings.compacts && self.rng.u8(..4) > 0 {
+        let remedy = if self.settings.compacts && self.rng.u8(..4) > 0 {
             Operation::Compact(Compact { revision: model.revision() }).in_keyspace(id)
         } else {
             let quota_bytes = Some(model.size_bytes() + self.rng.u64(300..1_500));
             KeyspaceOperation::Update(Configure { quota_bytes, ..self.configure(LIMITED) }).into()
         };
         let alarm = AlarmType::NO_SPACE.number();
-        let clear = Alarm { action: 2, member: member.0, alarm, is_disk: false };
-        vec![room, Operation::Alarm(clear).in_keyspace(id)]
+        let clear = Alarm { action: 2, member: member.0, alarm, is_member_full: false };
+        vec![remedy, Operation::Alarm(clear).in_keyspace(id)]
     }
 
     fn change_temporary(&mut self) -> Option<KeyspaceOperation> {

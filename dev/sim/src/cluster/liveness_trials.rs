@@ -68,13 +68,13 @@ impl Cluster {
     fn fill_standby(&mut self, leader: MemberId, standby: MemberId) -> Result<(), Violation> {
         let Some(running) = &mut self.member(standby).running else { return Ok(()) };
         running.applier.set_quota(Quota(Some(1)));
-        running.applier_inbox.push_back(ApplierInput::DiskFull);
+        running.applier_inbox.push_back(ApplierInput::MemberFull);
         if let Some(alarm) = self.tables_after(leader, costly_command())?.alarms.iter().next() {
             return Err(format!("a full standby has raised {alarm:?}"));
         }
         let alarm = if self.rng.bool() { AlarmType::NO_SPACE } else { AlarmType::CORRUPT }.number();
         let [raise, clear] =
-            [1, 2].map(|action| Alarm { action, member: standby.0, alarm, is_disk: false });
+            [1, 2].map(|action| Alarm { action, member: standby.0, alarm, is_member_full: false });
         let tables = self.tables_after(leader, Operation::Alarm(raise))?;
         if tables.format_level >= FormatLevel::REPAIR
             && let Err(refusal) = tables.check_alarms(&costly_command())
@@ -88,15 +88,15 @@ impl Cluster {
     fn fill_voter(&mut self, leader: MemberId, voter: MemberId) -> Result<(), Violation> {
         for is_full in [true, false] {
             let end_ms = self.now_ms + RETURN_MS_MAX;
-            while self.tables_at(leader)?.alarms.full_disks().contains(&voter) != is_full {
+            while self.tables_at(leader)?.alarms.full_members().contains(&voter) != is_full {
                 if self.now_ms > end_ms || self.tables_at(leader)?.is_out_of_space() {
-                    return Err(format!("the alarm of {voter} does not follow its disk"));
+                    return Err(format!("the alarm of {voter} does not follow its space"));
                 }
                 let Some(running) = &mut self.member(voter).running else { return Ok(()) };
                 running.applier_inbox.push_back(if is_full {
-                    ApplierInput::DiskFull
+                    ApplierInput::MemberFull
                 } else {
-                    ApplierInput::DiskHasRoom
+                    ApplierInput::MemberHasSpace
                 });
                 self.run_until(self.now_ms + STEP_MS)?;
             }

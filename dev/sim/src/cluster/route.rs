@@ -482,7 +482,7 @@ impl Cluster {
                 self.schedule_applier(run);
                 Ok(())
             }
-            PeerMessage::Traced(_) | PeerMessage::Room(_) => Ok(()),
+            PeerMessage::Traced(_) | PeerMessage::FreeMemory(_) => Ok(()),
         }
     }
 }

@@ -70,7 +70,7 @@ impl Cluster {
     }
 }
 
-/// Makes room for the commands of the trial, in the queues and in the log for followers.
+/// Makes space for the commands of the trial, in the queues and in the log for followers.
 pub(super) fn enlarge_queues(config: &mut Config) {
     config.queues = QueueLimits { reads: config.queues.reads, ..QueueLimits::default() };
     config.backlog_bytes_max = 1 << 20;

@@ -171,8 +171,8 @@ impl Cluster {
             return Ok(());
         };
         check_budget(repairs, &self.volumes.allowed, self.settings.members)?;
-        let held = repairs.held.keys().next().copied();
-        let Some(member) = held.filter(|_| self.rng.bool()) else { return Ok(()) };
+        let over_budget = repairs.over_budget.keys().next().copied();
+        let Some(member) = over_budget.filter(|_| self.rng.bool()) else { return Ok(()) };
         self.report.rare.add(Rare::BudgetLifted);
         self.volumes.allowed.push(member);
         self.propose(leader, Operation::AllowRepair(AllowRepair { member }), None)

@@ -22,17 +22,17 @@ use super::leaf::{Entry, Leaf, ScanStop, Separator, Split};
 use super::versions::DroppedVersions;
 use crate::types::{RangeEnd, Revision};
 
-/// Room in a node: one more than it keeps, so that it splits after the insertion.
+/// The capacity of a node: one more than it keeps, so that it splits after the insertion.
 /// Each change of a packed key copies a node of each level, so wider nodes slow it down.
-const ROOM: usize = 24;
-const CHILDREN_MAX: usize = ROOM - 1;
+const CAPACITY: usize = 24;
+const CHILDREN_MAX: usize = CAPACITY - 1;
 const CHILDREN_MIN: usize = 6;
 const CHILDREN_MERGED: usize = 18;
 
 /// An upper node. It has at least one child.
 #[derive(Clone, Debug)]
 pub(super) struct Inner {
-    counts: ArrayVec<u32, ROOM>,
+    counts: ArrayVec<u32, CAPACITY>,
     children: Children,
     separators: Separators,
     /// At most the lowest [`Leaf::garbage_from`] below it.
@@ -41,14 +41,14 @@ pub(super) struct Inner {
 
 #[derive(Clone, Debug)]
 enum Children {
-    Leaves(ArrayVec<Leaf, ROOM>),
-    Inners(ArrayVec<Arc<Inner>, ROOM>),
+    Leaves(ArrayVec<Leaf, CAPACITY>),
+    Inners(ArrayVec<Arc<Inner>, CAPACITY>),
 }
 
 impl Children {
     /// The first child with the oldest garbage, and the revision of that.
     fn oldest_garbage(&self) -> Option<(usize, Revision)> {
-        let revisions: ArrayVec<Revision, ROOM> = match self {
+        let revisions: ArrayVec<Revision, CAPACITY> = match self {
             Children::Leaves(children) => children.iter().map(Leaf::garbage_from).collect(),
             Children::Inners(children) => children.iter().map(|it| it.garbage_from).collect(),
         };
@@ -92,7 +92,7 @@ fn to_separators(keys: Vec<Separator>) -> Separators {
 }
 
 impl Inner {
-    fn new(counts: ArrayVec<u32, ROOM>, children: Children, keys: Vec<Separator>) -> Inner {
+    fn new(counts: ArrayVec<u32, CAPACITY>, children: Children, keys: Vec<Separator>) -> Inner {
         let garbage_from = children.garbage_from();
         Inner { counts, children, separators: to_separators(keys), garbage_from }
     }
@@ -121,12 +121,12 @@ impl Inner {
     fn parents<N>(
         nodes: Vec<Split<N>>,
         live_count: fn(&N) -> u32,
-        to_children: fn(ArrayVec<N, ROOM>) -> Children,
+        to_children: fn(ArrayVec<N, CAPACITY>) -> Children,
     ) -> Vec<Split<Arc<Inner>>> {
         let (mut nodes, mut parents) = (nodes.into_iter(), Vec::new());
         while nodes.len() > 0 {
             let group = nodes.by_ref().take(CHILDREN_MERGED).map(|it| (it.separator, it.right));
-            let (mut keys, children): (Vec<_>, ArrayVec<_, ROOM>) = group.unzip();
+            let (mut keys, children): (Vec<_>, ArrayVec<_, CAPACITY>) = group.unzip();
             let (separator, counts) = (keys.remove(0), children.iter().map(live_count).collect());
             let right = Arc::new(Inner::new(counts, to_children(children), keys));
             parents.push(Split { separator, right, append: false });
@@ -268,8 +268,8 @@ impl Inner {
             return None;
         }
         append &= i + 2 == inner.len();
-        // Ascending keys leave full nodes behind; otherwise both halves get room.
-        let (separator, right) = inner.split_off(if append { CHILDREN_MAX } else { ROOM / 2 });
+        // Ascending keys leave full nodes behind; otherwise both halves get space.
+        let (separator, right) = inner.split_off(if append { CHILDREN_MAX } else { CAPACITY / 2 });
         Some(Split { separator, right: Arc::new(right), append })
     }
 
@@ -429,7 +429,7 @@ impl Inner {
         let keys = self.separator_keys();
         let rule = |holds: bool, rule: &str| if holds { Ok(()) } else { Err(rule.to_owned()) };
         rule(keys.len() + 1 == self.len(), "one separator between two children")?;
-        rule(self.len() <= CHILDREN_MAX, "room in the node")?;
+        rule(self.len() <= CHILDREN_MAX, "space in the node")?;
         rule(self.garbage_from <= self.children.garbage_from(), "oldest garbage")?;
         let (mut height, mut leaves, mut slots) = (0, 0, 0);
         for i in 0..self.len() {

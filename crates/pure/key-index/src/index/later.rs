@@ -87,7 +87,7 @@ impl LaterVersions {
         let end = kept_end + next.len();
 
         let mut bytes = ArrayVec::<u8, BLOCK_BYTES_MAX>::new();
-        let mut append = |part: &[u8]| bytes.try_extend_from_slice(part).expect("it has room");
+        let mut append = |part: &[u8]| bytes.try_extend_from_slice(part).expect("it has space");
         append(&ends[..END_BYTES * at]);
         append(&encode_end(end));
         for moved in following..count {

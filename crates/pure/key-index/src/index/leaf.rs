@@ -59,7 +59,7 @@ impl Split<Leaf> {
     /// `right` begins with `first`, and follows a leaf that ends with `last`.
     pub(super) fn new(last: &[u8], first: &[u8], right: Leaf, append: bool) -> Split<Leaf> {
         let separator = match append {
-            // The lowest key that may follow, so that keys between the two leaves go to the one with room.
+            // The lowest key that may follow, so that keys between the two leaves go to the one with space.
             true => &[last, &[0]].concat(),
             false => &first[..=common_prefix(last, first)],
         };
@@ -155,7 +155,7 @@ impl Leaf {
     /// Whether this leaf and its right neighbour should be one.
     pub(super) fn merges_with(&self, right: &Leaf) -> bool {
         let fits = match (self, right) {
-            (Leaf::Packed(left), Leaf::Packed(right)) => left.has_room_for(right),
+            (Leaf::Packed(left), Leaf::Packed(right)) => left.has_space_for(right),
             _ => true,
         };
         fits && self.len().min(right.len()) < KEYS_MIN && self.len() + right.len() <= KEYS_MERGED

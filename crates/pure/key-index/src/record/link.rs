@@ -59,8 +59,8 @@ impl Link {
         self.0.get_mut().take()
     }
 
-    pub(crate) fn holds(&self, record: &Record) -> bool {
-        self.0.read().as_ref().is_some_and(|held| held.version() == record.version())
+    pub(crate) fn points_to(&self, record: &Record) -> bool {
+        self.0.read().as_ref().is_some_and(|linked| linked.version() == record.version())
     }
 
     /// Empty if the link is.

@@ -39,10 +39,10 @@ impl<'a> Summary<'a> {
     }
 
     fn new(version: Version, is_put: bool, parsed: &wire::Parsed<'a>, bytes: &[u8]) -> Self {
-        let held = bytes.len() as u64;
+        let stored_bytes = bytes.len() as u64;
         let (value_bytes, wire_bytes) = match parsed.value {
-            wire::Value::Bytes(value) => (value.len() as u64, held),
-            wire::Value::Length(length) => (length, held.saturating_add(length)),
+            wire::Value::Bytes(value) => (value.len() as u64, stored_bytes),
+            wire::Value::Length(length) => (length, stored_bytes.saturating_add(length)),
         };
         Summary { key: parsed.key, version, is_put, wire_bytes, fields: parsed.fields, value_bytes }
     }

@@ -7,7 +7,7 @@ pub(crate) fn entry(id: u64) -> Wanted {
 }
 
 /// `v` is a voter, `l` a learner, `s` a standby and `p` an open place. The voters `d`, `f` and `b` are down, fenced and behind.
-/// The voter `n` has no room, and the standby `x` is down.
+/// The voter `n` is full, and the standby `x` is down.
 fn member(id: u64, letter: char) -> Member {
     let (role, fault) = match letter {
         'v' => (Role::Voter, None),

@@ -1,13 +1,14 @@
 //! Commands that the member proposes itself: its alarm, renewals and expiries of leases, the time.
 //!
 //! ```text
-//! disk full, quota reached ─▶ Alarm ─── applied ─▶ the replies that waited for it are sent
+//! member or quota is full ──▶ Alarm ─── applied ─▶ the replies that waited for it are sent
 //! lease due, renewal asked ─▶ lessor ─▶ LeaseExpire, LeaseRenew
 //! leases, and an idle log ──▶ empty LeaseRenew: it carries the time
 //! ```
 //!
-//! Such a command may get lost when the leader changes or the log has no room: each is proposed again
-//! until it has taken effect. No client waits for its reply. Commands about leases and time are never forwarded to another leader.
+//! Such a command may get lost when the leader changes or the queue of the log is full: each is
+//! proposed again until it has taken effect. No client waits for its reply. Commands about leases
+//! and time are never forwarded to another leader.
 
 use bytes::Bytes;
 use prost::Message;
@@ -25,22 +26,23 @@ use crate::messages::{ApplierOutput, ConsensusInput};
 /// The shortest interval right after an election.
 const LEASE_TIME_MARK_MS_FIRST: u64 = 200;
 
-/// Time after which the end of the disk's alarm is proposed again. Writes are rejected until it is applied.
+/// Time after which the end of the alarm of a full member is proposed again. Writes are rejected
+/// until it is applied.
 const CLEAR_RETRY_MS: u64 = 1000;
 
 /// This member's alarm, proposed and not applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingAlarm {
     pub(super) request: RequestId,
-    /// See [`Alarm::is_disk`].
-    pub(super) is_disk: bool,
+    /// See [`Alarm::is_member_full`].
+    pub(super) is_member_full: bool,
     /// When to propose it again.
     retry: ClusterTime,
 }
 
 impl Applier {
-    /// Whether the quota and the disk of this member concern the cluster. They do not if it has no vote, or if it applies entries
-    /// from before it was added.
+    /// Whether the quota, the disk and the memory of this member concern the cluster. They do not
+    /// if it has no vote, or if it applies entries from before it was added.
     pub(super) fn raises_alarms(&self) -> bool {
         let members = &self.state.tables().members;
         let is_voter = members.get(self.member).is_some_and(|own| !own.is_learner);
@@ -49,22 +51,22 @@ impl Applier {
 
     pub(super) fn raise_nospace(
         &mut self,
-        is_disk: bool,
+        is_member_full: bool,
         now: ClusterTime,
         outputs: &mut dyn ApplierOutputs,
     ) {
         let alarm = AlarmType::NO_SPACE.number();
-        let raise = Alarm { action: 1, member: self.member.0, alarm, is_disk };
+        let raise = Alarm { action: 1, member: self.member.0, alarm, is_member_full };
         let request = self.propose(Operation::Alarm(raise), outputs);
         let retry = ClusterTime(now.0.saturating_add(OWN_COMMAND_RETRY_MS));
-        self.alarm = Some(PendingAlarm { request, is_disk, retry });
+        self.alarm = Some(PendingAlarm { request, is_member_full, retry });
     }
 
-    pub(super) fn clear_disk_alarm(&mut self, now: ClusterTime, outputs: &mut dyn ApplierOutputs) {
-        let is_active = self.state.tables().alarms.full_disks().contains(&self.member);
+    pub(super) fn clear_full_alarm(&mut self, now: ClusterTime, outputs: &mut dyn ApplierOutputs) {
+        let is_active = self.state.tables().alarms.full_members().contains(&self.member);
         if is_active && self.alarm.is_none() && !self.lacks_snapshot && now >= self.clear_retry {
             let alarm = AlarmType::NO_SPACE.number();
-            let clear = Alarm { action: 2, member: self.member.0, alarm, is_disk: true };
+            let clear = Alarm { action: 2, member: self.member.0, alarm, is_member_full: true };
             self.propose(Operation::Alarm(clear), outputs);
             self.clear_retry = ClusterTime(now.0.saturating_add(CLEAR_RETRY_MS));
         }
@@ -88,7 +90,7 @@ impl Applier {
 
     pub(super) fn propose_due(&mut self, now: ClusterTime, outputs: &mut dyn ApplierOutputs) {
         if let Some(alarm) = self.alarm.filter(|alarm| alarm.retry <= now) {
-            self.raise_nospace(alarm.is_disk, now, outputs);
+            self.raise_nospace(alarm.is_member_full, now, outputs);
         }
         let mut due = Vec::new();
         self.lessor.due(self.state.leases(), now, |operation| due.push(operation));

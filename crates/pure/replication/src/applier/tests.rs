@@ -43,7 +43,7 @@ struct RecordedOutputs {
     proposed: Vec<(RequestId, Bytes)>,
     answers: BTreeMap<RequestId, QueryReply>,
     replies: BTreeMap<RequestId, Result<(), Refusal>>,
-    queue_has_room: bool,
+    queue_has_space: bool,
     changes: Vec<(RequestId, MembershipChange)>,
     sent: Vec<(MemberId, ToApplier)>,
     /// The revision at the end of each part.
@@ -95,7 +95,7 @@ impl ApplierOutputs for RecordedOutputs {
 
     fn deliver(&mut self, stream: StreamId, input: StreamInput) -> bool {
         assert_eq!(stream, STREAM);
-        if self.queue_has_room {
+        if self.queue_has_space {
             let what = match input {
                 StreamInput::Events(_) => "events",
                 StreamInput::Reached { .. } => "reached",
@@ -104,7 +104,7 @@ impl ApplierOutputs for RecordedOutputs {
             };
             self.note(what.to_owned());
         }
-        self.queue_has_room
+        self.queue_has_space
     }
 
     fn mark_lagging(&mut self, _: StreamId, input: StreamInput) {
@@ -138,7 +138,7 @@ impl World {
             proposed: Vec::new(),
             answers: BTreeMap::new(),
             replies: BTreeMap::new(),
-            queue_has_room: true,
+            queue_has_space: true,
             changes: Vec::new(),
             sent: Vec::new(),
             flushed: Vec::new(),
@@ -287,10 +287,10 @@ fn a_question_in_the_same_turn_is_answered_after_what_was_decided_before() {
 fn a_stream_whose_queue_is_full_finds_word_and_is_left_alone() {
     let mut world = World::new();
     world.watch();
-    world.outputs.queue_has_room = false;
+    world.outputs.queue_has_space = false;
     world.apply(&[(1, put(1))]);
     assert_eq!(world.outputs.said[0], ("lagging".to_owned(), Revision(2)));
-    world.outputs.queue_has_room = true;
+    world.outputs.queue_has_space = true;
     world.outputs.said.clear();
     world.apply(&[(2, put(1))]);
     assert!(

@@ -49,10 +49,10 @@ pub(super) fn inform(
 impl Applier {
     /// Lets the sweep pass what the streams have read, or have failed to read in time.
     pub(super) fn release_history(&mut self, now: ClusterTime) {
-        let is_urgent = self.is_memory_short && self.pace.is_far_behind(&self.state);
-        let Applier { state, hub, tenants, held, .. } = self;
+        let is_urgent = self.is_memory_short && self.schedule.is_far_behind(&self.state);
+        let Applier { state, hub, tenants, with_holds, .. } = self;
 
-        held.retain(|&id: &KeyspaceId| {
+        with_holds.retain(|&id: &KeyspaceId| {
             let hub = if id.is_default() { Some(&mut *hub) } else { tenants.existing_hub(id) };
             let (Some(hub), Some(keyspace)) = (hub, state.keyspace(id)) else { return false };
 

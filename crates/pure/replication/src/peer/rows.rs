@@ -72,7 +72,7 @@ pub(super) struct TracedRow {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct RoomRow {
+pub(super) struct FreeMemoryRow {
     #[prost(uint64, tag = "1")]
     pub(super) free_bytes: u64,
     #[prost(bool, tag = "2")]

@@ -43,7 +43,7 @@ fn every_message_reads_back() {
             why: ProposalError::Overloaded,
         }),
         PeerMessage::Traced(TracedRequest { request, trace_id: 1 << 127, span_id: 3 }),
-        PeerMessage::Room(SharedRoom { free_bytes: 1 << 40, is_filled: true }),
+        PeerMessage::FreeMemory(FreeMemory { free_bytes: 1 << 40, is_filled: true }),
     ];
     messages.extend(queries.map(|query| PeerMessage::Applier(ToApplier::Query { request, query })));
     messages.extend(replies.map(|reply| PeerMessage::Applier(ToApplier::Reply { request, reply })));

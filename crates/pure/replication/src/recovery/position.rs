@@ -88,7 +88,7 @@ pub struct Position {
     /// It only waits for the mount of its log, which may be the newest.
     #[prost(bool, tag = "26")]
     pub lacks_mount: bool,
-    /// It has room for new data, and its disk does not hang. `None` for 0.4.0, and for a
+    /// It can take new data, and its disk does not hang. `None` for 0.4.0, and for a
     /// process that waits for its admission.
     #[prost(bool, optional, tag = "27")]
     pub can_store: Option<bool>,

@@ -35,7 +35,7 @@ const RECORD_BYTES_MAX: u32 = 1 << 30;
 
 /// Bytes in front of the payload of a record.
 pub const FRAME_BYTES: usize = 20;
-/// Room at the end of a record for a storage that encrypts the payload.
+/// Space at the end of a record for a storage that encrypts the payload.
 pub const SEAL_BYTES: usize = 44;
 
 const HARD: u8 = 1;
@@ -167,7 +167,7 @@ pub fn encode(
     finish(&mut out[start..], seed);
 }
 
-/// Adds room for a seal to the record that begins at `start` and ends with `out`.
+/// Adds space for a seal to the record that begins at `start` and ends with `out`.
 ///
 /// # Panics
 /// The record becomes too large, see [`encode`].
@@ -177,7 +177,7 @@ pub fn add_seal(out: &mut Vec<u8>, start: usize, seed: u32) {
     finish(&mut out[start..], seed);
 }
 
-/// Whether a record has room for a seal.
+/// Whether a record has space for a seal.
 pub fn has_seal(record: &[u8]) -> bool {
     record.get(18).is_some_and(|flags| flags & SEAL != 0)
         && record.len() >= FRAME_BYTES + SEAL_BYTES

@@ -54,7 +54,7 @@ pub struct Writer {
     /// Writes since this writer was made.
     writes: u64,
     hard: HardState,
-    /// Whether records have room for a seal.
+    /// Whether records have space for a seal.
     has_seals: bool,
     /// Oldest first; the last one is being written.
     live: VecDeque<LiveSegment>,
@@ -90,7 +90,7 @@ impl Writer {
         }
     }
 
-    /// The same with room in each record for the seal of a storage that encrypts.
+    /// The same with space in each record for the seal of a storage that encrypts.
     pub fn with_seals(self, has_seals: bool) -> Writer {
         Writer { has_seals, ..self }
     }

@@ -72,7 +72,7 @@ impl CheckpointWriter {
         cluster: ClusterId,
     ) -> Result<CheckpointWriter, EngineError> {
         let header = CheckpointHeader::of(&*view, cluster)?;
-        // Deleted tenants are left out: each member removes them at its own pace.
+        // Deleted tenants are left out: each member removes them at its own speed.
         let catalog = Catalog::read(&*view)?;
         let ids = catalog.tenants().map(|definition| definition.keyspace_id());
         let tenants: VecDeque<_> = ids.map(|id| (id, view.keyspace(id))).collect();

@@ -12,10 +12,10 @@ pub struct Alarm {
     /// 0 any, 1 NOSPACE, 2 CORRUPT.
     #[prost(int32, tag = "3")]
     pub alarm: i32,
-    /// NOSPACE because the disk of the member is full, and not because of the quota. From format level 4 on, a command that clears such
-    /// an alarm leaves that of the quota.
+    /// NOSPACE because the disk or the memory of the member is full, and not because of the quota.
+    /// From format level 4 on, a command that clears such an alarm leaves that of the quota.
     #[prost(bool, tag = "4")]
-    pub is_disk: bool,
+    pub is_member_full: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -262,7 +262,7 @@ impl<V: Keyed> CowTree<V> {
         }
         match Arc::get_mut(&mut self.tail) {
             Some(tail) => tail.push(entry),
-            // Not `make_mut`: its copy would have no room for the push.
+            // Not `make_mut`: its copy would have no space for the push.
             None => {
                 let mut tail = Leaf::new(Vec::with_capacity(TAIL_MAX));
                 tail.extend_from(&self.tail);

@@ -118,7 +118,15 @@ fn later_requests_show_whether_an_invalid_range_was_granted() {
 #[test]
 fn alarms_stop_what_they_stopped_in_etcd() {
     let alarm = |action, alarm: AlarmType| {
-        by("", Operation::Alarm(Alarm { action, member: 1, alarm: alarm.number(), is_disk: false }))
+        by(
+            "",
+            Operation::Alarm(Alarm {
+                action,
+                member: 1,
+                alarm: alarm.number(),
+                is_member_full: false,
+            }),
+        )
     };
     let (full, corrupt) = (|| alarm(1, AlarmType::NO_SPACE), || alarm(1, AlarmType::CORRUPT));
     let write = || by("app", Operation::Put(put("mine", 0)));

@@ -222,17 +222,17 @@ impl Keyspace {
         let alarm = AlarmMember { member: MemberId(request.member), alarm: kind };
         let tables = std::sync::Arc::make_mut(&mut self.tables);
         if request.action == RAISE {
-            if tables.alarms.insert(alarm, request.is_disk) {
-                let row = if request.is_disk { alarms::DISK_ROW } else { b"" };
+            if tables.alarms.insert(alarm, request.is_member_full) {
+                let row = if request.is_member_full { alarms::FULL_MEMBER_ROW } else { b"" };
                 self.set_row(Table::Alarm, alarms::row_key(alarm), Bytes::from_static(row));
             }
             return Ok(Outcome::Alarm(vec![alarm]));
         }
         let was_following = tables.alarms.is_following();
         // The quota may have been reached since the member proposed this. Below format level 4, either alarm is cleared.
-        let is_other = request.is_disk
+        let is_other = request.is_member_full
             && tables.format_level >= FormatLevel::REPAIR
-            && !tables.alarms.full_disks().contains(&alarm.member);
+            && !tables.alarms.full_members().contains(&alarm.member);
         if is_other || !tables.alarms.remove(alarm) {
             return Ok(Outcome::Alarm(Vec::new()));
         }

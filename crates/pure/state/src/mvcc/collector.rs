@@ -33,7 +33,7 @@ pub struct Collector<'a> {
     /// The memory for the values that it may still read from the engine.
     read_bytes_left: u64,
     /// The memory of the ranges that it has returned.
-    held_bytes: u64,
+    collected_bytes: u64,
     reserved_bytes: u64,
     gaps: Gaps,
 }
@@ -48,7 +48,7 @@ impl<'a> Collector<'a> {
         Collector {
             reserve: None,
             read_bytes_left: u64::MAX,
-            held_bytes: 0,
+            collected_bytes: 0,
             reserved_bytes: 0,
             gaps: Gaps::default(),
         }
@@ -218,7 +218,7 @@ impl<'a> Collector<'a> {
         query: &Range,
     ) -> Result<Vec<Bytes>, EngineError> {
         if query.keys_only {
-            self.held_bytes += records.iter().map(|it| memory_bytes(it, query)).sum::<u64>();
+            self.collected_bytes += records.iter().map(|it| memory_bytes(it, query)).sum::<u64>();
             return Ok(records.into_iter().map(|record| key_only(&record)).collect());
         }
 
@@ -228,16 +228,16 @@ impl<'a> Collector<'a> {
         if fits {
             records = keys.resolve_all(records)?;
             self.read_bytes_left -= size.memory_bytes();
-            self.held_bytes += size.wire_bytes;
+            self.collected_bytes += size.wire_bytes;
         }
 
-        self.held_bytes += records.len() as u64 * KV_BYTES;
+        self.collected_bytes += records.len() as u64 * KV_BYTES;
         Ok(records.into_iter().map(|record| self.gaps.kv_or_gap(record)).collect())
     }
 
     /// Makes the reservation cover the finished ranges, and `bytes` for the present one.
     fn reserve(&mut self, bytes: u64) -> Result<(), EngineError> {
-        let bytes = self.held_bytes + bytes;
+        let bytes = self.collected_bytes + bytes;
         if bytes.abs_diff(self.reserved_bytes) >= RESERVE_STEP_BYTES {
             if self.reserve.as_mut().is_some_and(|reserve| !reserve(bytes)) {
                 return Err(EngineError::NoMemory);

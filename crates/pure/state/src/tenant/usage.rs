@@ -1,6 +1,6 @@
 //! The bytes of the history of a tenant, as all members count them.
 //!
-//! Each member removes compacted versions from its engine at its own pace. So the size counts a version from its change until the
+//! Each member removes compacted versions from its engine at its own speed. So the size counts a version from its change until the
 //! compaction that makes it unreadable, whether the engine still has it or not:
 //!
 //! ```text

@@ -1,6 +1,6 @@
 //! Removes a deleted tenant from the engine, in steps between two turns: first its history, then its rows.
 //!
-//! Each member does that at its own pace. After a restart, it removes all keyspaces that the engine has and the catalog has not.
+//! Each member does that at its own speed. After a restart, it removes all keyspaces that the engine has and the catalog has not.
 
 use std::ops::ControlFlow;
 

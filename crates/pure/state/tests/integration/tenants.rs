@@ -195,7 +195,7 @@ fn a_full_tenant_refuses_the_write_and_raises_the_alarm_for_itself_alone() {
 }
 
 #[test]
-fn a_higher_quota_with_room_clears_the_alarm_from_format_level_4_on() {
+fn a_higher_quota_with_space_clears_the_alarm_from_format_level_4_on() {
     let mut member = Member::new();
     let quota = |bytes| Configure { quota_bytes: Some(bytes), ..named("full") };
     let id = member.create(quota(6_000));
@@ -231,7 +231,8 @@ fn a_host_is_checked_with_the_users_of_default_when_its_command_is_applied() {
         member.harness.principal = Principal::Member;
         refusal
     };
-    let disarm = || Operation::Alarm(Alarm { action: 2, member: 0, alarm: 1, is_disk: false });
+    let disarm =
+        || Operation::Alarm(Alarm { action: 2, member: 0, alarm: 1, is_member_full: false });
     let (no_user, denied) = (Some(Refusal::UserEmpty), Some(Refusal::PermissionDenied));
 
     member.apply_each(DEFAULT, [Operation::RaiseLevel(RaiseLevel { level: 4 })]);

@@ -1,4 +1,4 @@
-//! The unfinished work of a stream, which continues when the transport has room.
+//! The unfinished work of a stream, which continues when the transport has space.
 //!
 //! | job | made by | one response per |
 //! |---|---|---|
@@ -183,7 +183,7 @@ impl WatchStream {
             _ => return Ok(()),
         }
         let bytes_max = self.config.catch_up_bytes_max;
-        let is_small = batch.held_bytes() <= bytes_max;
+        let is_small = batch.memory_bytes() <= bytes_max;
         if let [event] = batch.group_events(group)
             && is_small
         {

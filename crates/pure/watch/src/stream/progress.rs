@@ -135,7 +135,7 @@ impl WatchStream {
         }
     }
 
-    /// Whether notifications wait for the hub, or for room in the outbox.
+    /// Whether notifications wait for the hub, or for space in the outbox.
     pub fn owes_progress(&self) -> bool {
         self.progress.asked.is_some() || matches!(self.job, Some(Job::Progress { .. }))
     }

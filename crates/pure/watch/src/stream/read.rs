@@ -93,7 +93,7 @@ impl WatchStream {
         {
             let mut bytes = 0;
             for batch in queued() {
-                bytes += batch.held_bytes();
+                bytes += batch.memory_bytes();
                 if bytes > self.config.catch_up_bytes_max {
                     break;
                 }

@@ -44,7 +44,7 @@ pub(crate) struct IndexSearch {
     found: VecDeque<Found>,
 }
 
-/// A [`Version`] is padded to 16 bytes, which have room for the size.
+/// A [`Version`] is padded to 16 bytes, which have space for the size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Found {
     main: Revision,

@@ -8,7 +8,7 @@
 //! compact REVISION         fill KEY COUNT BYTES
 //! watch KEY[..END] [from=N] [id=N] [prev_kv] [no_put] [no_delete] [fragment] [progress_notify]
 //! cancel ID                progress           tick
-//! stop (the client reads nothing)            go on                   held
+//! stop (the client reads nothing)            go on                   backlog
 //! ```
 //!
 //! `turn` makes each change at its own revision, but all in one turn. `@N` before a command is the number
@@ -149,12 +149,12 @@ impl Runner {
             }
             ["stop"] => self.reads[connection] = false,
             ["go", "on"] => self.reads[connection] = true,
-            ["held"] => {
-                let held = &self.world.connections[connection];
-                let (behind, all) = (held.stream.behind_count(), held.stream.watcher_count());
+            ["backlog"] => {
+                let own = &self.world.connections[connection];
+                let (behind, all) = (own.stream.behind_count(), own.stream.watcher_count());
                 return format!(
                     "{behind} of {all} watchers behind, {} deliveries queued, {} overflows\n",
-                    held.queue.len(),
+                    own.queue.len(),
                     self.world.overflows
                 );
             }

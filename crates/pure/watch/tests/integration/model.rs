@@ -397,7 +397,7 @@ fn a_client_that_stops_reading_costs_constant_memory() {
             clients[connection].check(&response, &world.store).expect("the other client is served");
         }
         if round >= 100 {
-            held.push((world.batches_alive(), world.connections[0].outbox.bytes_held()));
+            held.push((world.batches_alive(), world.connections[0].outbox.memory_bytes()));
         }
     }
     assert_eq!(clients[1].statistics.events, 500 * 20);

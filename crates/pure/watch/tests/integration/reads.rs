@@ -83,7 +83,7 @@ fn a_lagging_stream_rejoins_although_the_store_changes_during_each_read() {
 }
 
 #[test]
-fn a_large_revision_takes_no_room_in_the_outbox_and_arrives_as_the_same_messages() {
+fn a_large_revision_takes_no_space_in_the_outbox_and_arrives_as_the_same_messages() {
     let responses = |catch_up_bytes, is_live: bool, fragment| {
         let mut world = World::new();
         world.store.cached_from = Some(Revision::MAX);
@@ -101,7 +101,7 @@ fn a_large_revision_takes_no_room_in_the_outbox_and_arrives_as_the_same_messages
         world.handle_hub_input(0);
         world.deliver(0);
         while world.step(0) {}
-        assert!(world.connections[0].outbox.bytes_held() < catch_up_bytes);
+        assert!(world.connections[0].outbox.memory_bytes() < catch_up_bytes);
 
         // The answer to this request must not overtake the events.
         world.request(0, WatchRequest::Cancel { watch_id: 0 });

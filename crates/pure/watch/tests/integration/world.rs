@@ -449,7 +449,7 @@ impl World {
         true
     }
 
-    /// A stream does one step, if it has work and room for the result. Its read advances instead, if it has one.
+    /// A stream does one step, if it has work and space for the result. Its read advances instead, if it has one.
     pub fn step(&mut self, connection: usize) -> bool {
         let connection = &mut self.connections[connection];
         if let Some(read) = connection.read.take() {

@@ -65,7 +65,7 @@ impl TenantAccount {
 
     /// Whether a tenant that holds `own` of something may take one more, if the member has `free` left. Without a limit of its
     /// own, it may hold as many as remain free.
-    pub fn has_room(own: usize, own_max: u64, free: usize) -> bool {
+    pub fn has_space(own: usize, own_max: u64, free: usize) -> bool {
         if own_max == 0 { own < free } else { (own as u64) < own_max }
     }
 }

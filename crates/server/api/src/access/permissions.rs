@@ -71,7 +71,7 @@ impl RequiresPermission for Operation {
     }
 }
 
-/// A write for which the quota has no room; `None` if it is invalid.
+/// A write for which the quota has no space; `None` if it is invalid.
 pub(crate) struct OverQuota(pub(crate) Option<Operation>);
 
 impl RequiresPermission for OverQuota {

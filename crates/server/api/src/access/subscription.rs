@@ -40,15 +40,15 @@ impl HubSubscription {
     pub(crate) fn check_limits(&self, is_host: bool) -> Result<()> {
         let limits = self.member.config().limits;
         let free = limits.watches.saturating_sub(self.all_watches.load(Ordering::Relaxed));
-        let has_room = |tenant: &Arc<TenantAccount>| {
+        let has_space = |tenant: &Arc<TenantAccount>| {
             let own_max = self
                 .member
                 .inspect(|it| it.definition.as_ref().map_or(0, |it| it.settings.watches_max));
-            TenantAccount::has_room(tenant.watches.load(Ordering::Relaxed), own_max, free)
+            TenantAccount::has_space(tenant.watches.load(Ordering::Relaxed), own_max, free)
         };
         if self.watches < limits.stream_watches
             && free > 0
-            && (is_host || self.tenant.as_ref().is_none_or(has_room))
+            && (is_host || self.tenant.as_ref().is_none_or(has_space))
         {
             return Ok(());
         }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `kv`, `batch` | reads and writes of keys |
 //! | [`validate`] | checks their requests in etcd's order |
-//! | `read`, `list`, `list_pace` | read without holding up a thread, and long lists in steps |
+//! | `read`, `list`, `list_throttle` | read without holding up a thread, and long lists in steps |
 //! | `response_values`, `large_message`, `pieces` | read values from the disk, and large responses as the client takes them |
 //! | `write_memory` | whether the member has the memory for a write |
 //! | `lease` | leases |
@@ -24,7 +24,7 @@ mod kv;
 pub(crate) mod large_message;
 pub(crate) mod lease;
 pub(crate) mod list;
-mod list_pace;
+mod list_throttle;
 mod lock;
 pub(crate) mod lock_queue;
 pub(crate) mod maintenance;

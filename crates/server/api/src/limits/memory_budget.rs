@@ -139,16 +139,16 @@ impl MemoryBudget {
 
     pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation> {
         self.0.admission.busy.note();
-        let overhead = self.hold_with(priority, REQUEST_OVERHEAD_BYTES)?;
+        let overhead = self.reserve_with(priority, REQUEST_OVERHEAD_BYTES)?;
         Ok(MemoryReservation { included_bytes: INCLUDED_BYTES, ..overhead })
     }
 
     /// Takes `bytes` for a part of a request or a response.
-    pub fn hold(&self, bytes: u64) -> Result<MemoryReservation> {
-        self.hold_with(MemoryPriority::Normal, bytes)
+    pub fn reserve(&self, bytes: u64) -> Result<MemoryReservation> {
+        self.reserve_with(MemoryPriority::Normal, bytes)
     }
 
-    pub fn hold_with(&self, priority: MemoryPriority, bytes: u64) -> Result<MemoryReservation> {
+    pub fn reserve_with(&self, priority: MemoryPriority, bytes: u64) -> Result<MemoryReservation> {
         let liveness = (priority == MemoryPriority::Liveness).then(|| self.0.liveness.empty());
         let mut reservation =
             MemoryReservation { requests: self.0.requests.empty(), liveness, included_bytes: 0 };
@@ -156,26 +156,26 @@ impl MemoryBudget {
         Ok(reservation)
     }
 
-    /// Holds the bytes of a message of a stream until it has been sent.
-    pub fn hold_stream(&self, bytes: u64) -> Result<Reservation> {
+    /// Reserves the bytes of a message of a stream until it has been sent.
+    pub fn reserve_stream(&self, bytes: u64) -> Result<Reservation> {
         let streams = &self.0.unread.streams;
         let charged = self.0.admission.response_limit(streams).charge_for(bytes);
         charged.and_then(|charged| streams.take(charged)).ok_or_else(no_memory)
     }
 
-    /// Holds what a large response needs until it has been sent: `bytes`, and `keys_bytes` that it
-    /// has already. These responses have their own budget, so that they delay no small ones.
-    pub async fn hold_large(&self, bytes: u64, keys_bytes: u64) -> Result<Reservation> {
+    /// Reserves what a large response needs until it has been sent: `bytes`, and `keys_bytes` that
+    /// it has already. These responses have their own budget, so that they delay no small ones.
+    pub async fn reserve_large(&self, bytes: u64, keys_bytes: u64) -> Result<Reservation> {
         self.wait_for(&self.0.unread.lists, bytes, keys_bytes).await
     }
 
-    /// Holds a copy of a large response, or of a part of it, that becomes a message. In the budget of
-    /// that response, the two could wait for each other.
-    pub async fn hold_copy(&self, bytes: u64) -> Result<Reservation> {
+    /// Reserves the memory for a copy of a large response, or of a part of it, that becomes a
+    /// message. In the budget of that response, the two could wait for each other.
+    pub async fn reserve_copy(&self, bytes: u64) -> Result<Reservation> {
         self.wait_for(&self.0.unread.streams, bytes, 0).await
     }
 
-    /// It waits for room, because one change may cause a thousand large responses.
+    /// It waits for space, because one change may cause a thousand large responses.
     async fn wait_for(&self, budget: &Budget, bytes: u64, used_bytes: u64) -> Result<Reservation> {
         let begun = Instant::now();
         while begun.elapsed() < LARGE_WAIT_MAX {
@@ -275,8 +275,9 @@ impl MemoryReservation {
 
     /// Releases some of the bytes that were charged, and keeps the fixed overhead.
     pub fn release(&mut self, bytes: u64) {
-        let held = self.requests.amount() + self.liveness.as_ref().map_or(0, Reservation::amount);
-        let bytes = bytes.min(held.saturating_sub(REQUEST_OVERHEAD_BYTES));
+        let reserved =
+            self.requests.amount() + self.liveness.as_ref().map_or(0, Reservation::amount);
+        let bytes = bytes.min(reserved.saturating_sub(REQUEST_OVERHEAD_BYTES));
         let released = self.liveness.as_mut().map_or(0, |liveness| liveness.release(bytes));
         self.requests.release(bytes - released);
     }
@@ -294,12 +295,12 @@ mod tests {
     }
 
     #[test]
-    fn a_full_budget_rejects_and_a_response_makes_room() {
+    fn a_full_budget_rejects_and_a_response_makes_space() {
         let memory = budget(3 * REQUEST_OVERHEAD_BYTES);
-        let (first, second) = (memory.take().expect("room"), memory.take().expect("room"));
+        let (first, second) = (memory.take().expect("space"), memory.take().expect("space"));
         assert_eq!(memory.take().expect_err("full"), EtcdError::TooManyRequests);
         drop(first);
-        drop((second, memory.take().expect("room again")));
+        drop((second, memory.take().expect("space again")));
         assert_eq!(memory.admission().requests.taken(), 0);
     }
 
@@ -309,9 +310,9 @@ mod tests {
         for (request_bytes, response_bytes, charged) in
             [(256, 1536, 0), (1700, 93, 93), (1793, 1793, 3586)]
         {
-            let mut request = memory.take().expect("room");
-            request.charge(request_bytes).expect("room");
-            request.charge_answer(response_bytes).expect("room");
+            let mut request = memory.take().expect("space");
+            request.charge(request_bytes).expect("space");
+            request.charge_answer(response_bytes).expect("space");
 
             assert_eq!(memory.admission().requests.taken(), REQUEST_OVERHEAD_BYTES + charged);
         }
@@ -320,7 +321,7 @@ mod tests {
     #[test]
     fn only_small_responses_are_sent_above_the_budget() {
         let memory = budget(3 * REQUEST_OVERHEAD_BYTES);
-        let mut request = memory.take().expect("room");
+        let mut request = memory.take().expect("space");
         assert_eq!(request.charge_answer(400 << 10), Err(EtcdError::Timeout));
         assert_eq!(request.charge_answer(SMALL_RESPONSE_BYTES_MAX), Ok(()));
     }
@@ -337,44 +338,45 @@ mod tests {
         for mut streams in [all(connection()), all(connection())] {
             assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
             for _ in 0..1000 {
-                streams[0].charge(100).expect("room for a keep-alive");
+                streams[0].charge(100).expect("space for a keep-alive");
                 streams[0].message_handled();
             }
         }
     }
 
     #[test]
-    fn an_address_that_does_not_read_its_streams_leaves_room_for_others_and_for_requests() {
+    fn an_address_that_does_not_read_its_streams_leaves_space_for_others_and_for_requests() {
         let memory = MemoryBudget::default();
         let admission = memory.admission();
         admission.streams.set_max(512 << 20);
-        let held: Vec<_> = (0..5000).map_while(|_| memory.hold_stream(512 << 10).ok()).collect();
-        assert_eq!(held.len(), 784, "seven eighths of seven eighths");
+        let reserved: Vec<_> =
+            (0..5000).map_while(|_| memory.reserve_stream(512 << 10).ok()).collect();
+        assert_eq!(reserved.len(), 784, "seven eighths of seven eighths");
         let other =
             MemoryBudget::new(admission, admission.clients.at(0, Some([10, 0, 0, 7].into())));
-        let _also = [(); 10].map(|()| other.hold_stream(512 << 10).expect("there is room"));
+        let _also = [(); 10].map(|()| other.reserve_stream(512 << 10).expect("there is space"));
         memory.take().expect("requests have their own budget");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_large_response_waits_for_others_but_not_for_ever() {
         let memory = MemoryBudget::default();
-        let first = memory.hold_large(1 << 30, 0).await.expect("nothing else is held");
-        assert_eq!(memory.hold_large(1 << 30, 0).await.err(), Some(EtcdError::TooManyRequests));
+        let first = memory.reserve_large(1 << 30, 0).await.expect("nothing else is reserved");
+        assert_eq!(memory.reserve_large(1 << 30, 0).await.err(), Some(EtcdError::TooManyRequests));
 
         let send_first = async {
             sleep(LARGE_WAIT_MAX / 2).await;
             drop(first);
         };
-        assert!(tokio::join!(memory.hold_large(1 << 30, 0), send_first).0.is_ok());
+        assert!(tokio::join!(memory.reserve_large(1 << 30, 0), send_first).0.is_ok());
     }
 
     #[test]
     fn the_messages_of_a_stream_are_charged_one_by_one() {
         let memory = budget(4 * REQUEST_OVERHEAD_BYTES);
-        let mut stream = memory.take().expect("room");
+        let mut stream = memory.take().expect("space");
         for _ in 0..100 {
-            stream.charge(100).expect("room for one message");
+            stream.charge(100).expect("space for one message");
             stream.message_handled();
         }
         assert_eq!(memory.admission().requests.taken(), REQUEST_OVERHEAD_BYTES);

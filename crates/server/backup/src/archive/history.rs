@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A hold costs nothing until a compaction passes it. Then the next increment is due at once, because the data cannot shrink
-//! before. If that fails for too long, or the member runs short of room, the hold is given up.
+//! before. If that fails for too long, or the member runs short of space, the hold is given up.
 
 use std::time::{Duration, Instant};
 

@@ -12,7 +12,7 @@ use object_store::client::{HttpError, HttpErrorKind, HttpRequestBody};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// The connection takes the next part when it has room, so small parts show its progress.
+/// The connection takes the next part when it has space, so small parts show its progress.
 const PART_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct WatchedBody {

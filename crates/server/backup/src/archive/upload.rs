@@ -42,14 +42,14 @@ impl Uploader {
         let part_bytes = usize::try_from(part_bytes).unwrap_or(usize::MAX);
 
         let mut first = Vec::new();
-        let mut room = part_bytes;
+        let mut remaining = part_bytes;
         while let Some(mut chunk) = content.next_chunk()? {
-            if chunk.len() > room {
-                first.push(chunk.split_to(room));
+            if chunk.len() > remaining {
+                first.push(chunk.split_to(remaining));
                 let upload = self.begin_parts(path, PutPayload::from_iter(first)).await?;
                 return self.finish_parts(path, upload, chunk, content).await;
             }
-            room -= chunk.len();
+            remaining -= chunk.len();
             first.push(chunk);
         }
 

@@ -133,7 +133,7 @@ fn lines(index: u64, entry: &Entry) -> Vec<Line> {
 
 /// Below format level 4, the first entry of a leader has an empty note.
 fn describe_note(note: &LeaderNote) -> String {
-    let LeaderNote { term_id, registrations, repairs, completed, held } = note;
+    let LeaderNote { term_id, registrations, repairs, completed, over_budget } = note;
     let cause = |number| Cause::of(Some(number)).map_or("unknown", Cause::name);
     let mut parts = vec![match term_id {
         0 if *note == LeaderNote::default() => "new leader".to_owned(),
@@ -150,7 +150,7 @@ fn describe_note(note: &LeaderNote) -> String {
         parts.push(format!("repair:<member:{:x} cause:{} >", repair.member, cause(repair.cause)));
     }
     parts.extend(completed.iter().map(|member| format!("repaired:<member:{member:x} >")));
-    for (member, number) in held {
+    for (member, number) in over_budget {
         parts.push(format!("over_budget:<member:{member:x} cause:{} >", cause(*number)));
     }
     parts.join(" ")
@@ -161,8 +161,8 @@ fn only_the_first_note_of_a_term_shows_a_new_leader() {
     assert_eq!(describe_note(&LeaderNote::default()), "new leader");
     let first = LeaderNote { term_id: 0xa7, ..LeaderNote::default() };
     assert_eq!(describe_note(&first), "new leader term_id=00000000000000a7");
-    let held = [(11, Cause::Empty.into())].into();
-    let later = LeaderNote { completed: vec![10], held, ..LeaderNote::default() };
+    let over_budget = [(11, Cause::Empty.into())].into();
+    let later = LeaderNote { completed: vec![10], over_budget, ..LeaderNote::default() };
     assert_eq!(
         describe_note(&later),
         "note repaired:<member:a > over_budget:<member:b cause:empty >"

@@ -194,7 +194,7 @@ fn operation(change: Change, version: EtcdVersion, lease_ttl_min_s: i64) -> Resu
             action: alarm.action,
             member: alarm.member_id,
             alarm: alarm.alarm,
-            is_disk: false,
+            is_member_full: false,
         }),
         change => Operation::Auth(Auth { operation: Some(auth_operation(change, version)?) }),
     })

@@ -37,7 +37,7 @@ impl RocksSettings {
     }
 
     /// Shrinks the default sizes, so that they fit a small memory limit. The cache counts as used
-    /// memory, so a size from a flag shrinks too if it leaves no room for the process and its keys.
+    /// memory, so a size from a flag shrinks too if the process and its keys would not fit.
     ///
     /// The cache grows again with the limit. Otherwise a member would take more data than fits
     /// beside the cache of one that has restarted.

@@ -99,7 +99,7 @@ impl Difference {
         self.omitted_count += run.len() - added_count;
     }
 
-    /// Returns for how many there was room.
+    /// Returns for how many there was space.
     fn add(&mut self, texts: &[&str], line: fn(String) -> Line) -> usize {
         for (count, text) in texts.iter().enumerate() {
             if self.is_full() {

@@ -38,7 +38,7 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Html) -> Response {
         }
     };
     let page = page.into_string();
-    match visit.caller.memory().hold(page.len() as u64) {
+    match visit.caller.memory().reserve(page.len() as u64) {
         Ok(_memory) => response::Html(Bytes::from_owner(Charged { page, _memory })).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.text()).into_response(),
     }

@@ -102,7 +102,7 @@ impl Watcher {
         let mut watcher = Watcher {
             watch: AuthorizedWatch::open(Arc::clone(&visit.api), visit.caller.clone())?,
             outbox: Outbox::new(OUTBOX_BYTES, OUTBOX_RESPONSES),
-            _memory: visit.caller.memory().hold(OUTBOX_BYTES as u64)?,
+            _memory: visit.caller.memory().reserve(OUTBOX_BYTES as u64)?,
         };
         let pb::WatchCreateRequest { key, range_end, start_revision, filters, .. } = request;
         let create = WatchCreate { key, range_end, start_revision, ..Default::default() };

@@ -130,7 +130,7 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
         part: visit.bytes("part"),
         caller: visit.caller.clone(),
         is_chinese: visit.is_chinese,
-        _memory: visit.caller.memory().hold(OUTBOX_BYTES as u64)?,
+        _memory: visit.caller.memory().reserve(OUTBOX_BYTES as u64)?,
     };
     changes.watch.request(WatchRequest::Create(create), &mut changes.outbox)?;
     Ok((changes, after))

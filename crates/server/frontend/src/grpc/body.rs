@@ -7,7 +7,7 @@
 //! A response with one message needs no stream, and many streams are of bytes that are framed already: passing
 //! either through the gRPC library would copy them once more.
 //!
-//! The HTTP/2 library keeps what the client has no room for. So the bytes themselves carry their reservation, and give it
+//! The HTTP/2 library keeps what the client has no space for. So the bytes themselves carry their reservation, and give it
 //! back when the library has written or dropped them.
 
 use std::convert::Infallible;
@@ -15,7 +15,7 @@ use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use admission::hold;
+use admission::with_reservation;
 use api::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use api::{EtcdError, header_names};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -80,10 +80,13 @@ impl GrpcBody {
     }
 
     /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
-    pub(super) fn hold(mut self, mut reservation: MemoryReservation) -> Result<GrpcBody, Status> {
+    pub(super) fn with_reservation(
+        mut self,
+        mut reservation: MemoryReservation,
+    ) -> Result<GrpcBody, Status> {
         if let Content::Message(message) = &mut self.content {
             reservation.charge_answer(message.len() as u64)?;
-            *message = hold(std::mem::take(message), reservation);
+            *message = with_reservation(std::mem::take(message), reservation);
         } else {
             self.reservation = Some(reservation);
         }
@@ -163,8 +166,8 @@ pub(super) fn charge(memory: &MemoryBudget, bytes: Bytes) -> Result<Bytes, Statu
     if bytes.len() <= UNCHARGED_BYTES_MAX {
         return Ok(bytes);
     }
-    let reservation = memory.hold_stream(bytes.len() as u64).map_err(|_| EtcdError::Timeout)?;
-    Ok(hold(bytes, reservation))
+    let reservation = memory.reserve_stream(bytes.len() as u64).map_err(|_| EtcdError::Timeout)?;
+    Ok(with_reservation(bytes, reservation))
 }
 
 /// A message behind its prefix, not compressed: the network beside a store is faster than a compressor.
@@ -172,7 +175,7 @@ pub(super) fn frame(message: &impl Message) -> Bytes {
     let message_bytes = message.encoded_len();
     let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message_bytes);
     framed.put_slice(&prefix(message_bytes));
-    message.encode(&mut framed).expect("there is room for all of it");
+    message.encode(&mut framed).expect("there is space for all of it");
     framed.freeze()
 }
 
@@ -224,7 +227,7 @@ impl http_body::Body for GrpcBody {
     }
 }
 
-/// A map with little room for further headers, which would take most of the memory of a small response.
+/// A map with little space for further headers, which would take most of the memory of a small response.
 pub(super) fn one_header(name: HeaderName, value: &'static str) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(2);
     headers.insert(name, HeaderValue::from_static(value));

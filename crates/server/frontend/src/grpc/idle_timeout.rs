@@ -27,13 +27,13 @@ use tonic::Status;
 
 /// Forwards the inner stream until its client has not read for too long.
 pub(crate) struct IdleTimeoutStream<T> {
-    held: Arc<Mutex<Held<T>>>,
+    shared: Arc<Mutex<Shared<T>>>,
     unread_max: Duration,
     watchdog: Option<AbortHandle>,
     ended: bool,
 }
 
-struct Held<T> {
+struct Shared<T> {
     /// `None` once it has ended or was dropped by the watchdog.
     stream: Option<BoxStream<'static, Result<T, Status>>>,
     last_read: Instant,
@@ -47,19 +47,21 @@ impl<T> IdleTimeoutStream<T> {
         unread_max: Duration,
     ) -> IdleTimeoutStream<T> {
         let waker = Waker::noop().clone();
-        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
-        let held = Arc::new(Mutex::new(held));
-        IdleTimeoutStream { held, unread_max, watchdog: None, ended: false }
+        let shared = Shared { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
+        let shared = Arc::new(Mutex::new(shared));
+        IdleTimeoutStream { shared, unread_max, watchdog: None, ended: false }
     }
 }
 
-async fn watch<T>(held: Weak<Mutex<Held<T>>>, unread_max: Duration) {
-    while let Some(until) = held.upgrade().and_then(|held| held.lock().drop_if_unread(unread_max)) {
+async fn watch<T>(shared: Weak<Mutex<Shared<T>>>, unread_max: Duration) {
+    while let Some(until) =
+        shared.upgrade().and_then(|shared| shared.lock().drop_if_unread(unread_max))
+    {
         tokio::time::sleep_until(until).await;
     }
 }
 
-impl<T> Held<T> {
+impl<T> Shared<T> {
     /// Returns when to check again; `None` once the stream is gone.
     fn drop_if_unread(&mut self, unread_max: Duration) -> Option<Instant> {
         let until = self.last_read + unread_max;
@@ -79,18 +81,18 @@ impl<T: 'static> Stream for IdleTimeoutStream<T> {
         if this.ended {
             return Poll::Ready(None);
         }
-        let mut held = this.held.lock();
-        held.last_read = Instant::now();
-        held.waker.clone_from(context.waker());
-        let item = match &mut held.stream {
+        let mut shared = this.shared.lock();
+        shared.last_read = Instant::now();
+        shared.waker.clone_from(context.waker());
+        let item = match &mut shared.stream {
             Some(stream) => ready!(stream.as_mut().poll_next(context)),
             None => Some(Err(EtcdError::Timeout.into())),
         };
         if !matches!(item, Some(Ok(_))) {
-            (held.stream, this.ended) = (None, true);
+            (shared.stream, this.ended) = (None, true);
         } else if this.watchdog.is_none() {
             // Before the first message, the client is waiting for the server.
-            let watching = watch(Arc::downgrade(&this.held), this.unread_max);
+            let watching = watch(Arc::downgrade(&this.shared), this.unread_max);
             this.watchdog = Some(tokio::spawn(watching).abort_handle());
         }
         Poll::Ready(item)

@@ -64,7 +64,7 @@ impl KeepAlives {
         }
         let renew = |lease| renew(&self.api, &self.caller, lease);
         let bytes = self.waiting.len() as u64 * KEEP_ALIVE_BYTES;
-        let memory = (self.waiting.len() > 1).then(|| self.caller.memory().hold(bytes));
+        let memory = (self.waiting.len() > 1).then(|| self.caller.memory().reserve(bytes));
         let Some(Ok(_memory)) = memory else {
             // Without memory for the group, one is renewed after the other.
             let first = self.waiting.pop_front().expect("one has arrived");

@@ -166,7 +166,7 @@ impl MessageReader {
             let missing = count - self.partial.len();
             let part = self.received.split_to(missing.min(self.received.len()));
             if self.partial.is_empty() {
-                // Room for the next frame too: growing would copy this one again.
+                // Space for the next frame too: growing would copy this one again.
                 self.partial.reserve(count.min(2 * part.len()));
             }
             self.partial.extend_from_slice(&part);
@@ -268,7 +268,7 @@ mod tests {
         let frames = UnboundedReceiverStream::new(chunks).map(|chunk| Ok(Frame::data(chunk)));
         let body = StreamBody::new(frames.map(|frame: Result<_, Infallible>| frame));
         let body = RequestBody::Handler(axum::body::Body::new(body));
-        (sender, MessageReader::new(body, false, 1 << 20, memory.take().expect("room"), None))
+        (sender, MessageReader::new(body, false, 1 << 20, memory.take().expect("space"), None))
     }
 
     #[tokio::test]

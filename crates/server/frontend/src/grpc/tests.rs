@@ -302,7 +302,7 @@ async fn a_full_member_says_so_before_anything_else_and_raises_its_alarm() {
     assert_eq!(refused(maintenance.alarm(nonsense).await), is(EtcdError::UnknownAlarmAction));
     kv.delete_range(pb::DeleteRangeRequest { key: "a".into(), ..Default::default() })
         .await
-        .expect("deleting needs no room");
+        .expect("deleting needs no space");
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ impl AnswerMessages {
             }
             if let Some(end) = message_end(&self.received) {
                 // Reserved before the first value is read.
-                let copies = Box::pin(self.memory.hold_copy(JOINED_FACTOR * end as u64)).await;
+                let copies = Box::pin(self.memory.reserve_copy(JOINED_FACTOR * end as u64)).await;
                 self.copies.push(
                     copies
                         .map_err(|error| if self.is_read { error } else { EtcdError::Timeout })?,
@@ -163,7 +163,7 @@ impl AnswerMessages {
         }
 
         if data.len() > UNCHARGED_BYTES_MAX {
-            let copies = self.memory.hold_stream(2 * data.len() as u64);
+            let copies = self.memory.reserve_stream(2 * data.len() as u64);
             // The call may have changed data, so that its client must not take this for a refusal.
             self.copies.push(copies.map_err(|_| EtcdError::Timeout)?);
         }

@@ -19,7 +19,7 @@ pub(super) mod websocket;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use admission::hold;
+use admission::with_reservation;
 use api::caller::{Connection, RequestNotes};
 use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, header_names};
@@ -125,11 +125,14 @@ async fn single(mut messages: Messages) -> Response {
     match messages.next().await {
         Some(Ok(json)) if json.len() <= INLINE_BYTES_MAX => {
             // It counts as memory until the HTTP library has written it.
-            ([(header::CONTENT_TYPE, JSON)], hold(json.into(), messages)).into_response()
+            ([(header::CONTENT_TYPE, JSON)], with_reservation(json.into(), messages))
+                .into_response()
         }
         Some(Ok(json)) => {
-            let parts =
-                futures_util::stream::iter([Ok::<_, Infallible>(hold(json.into(), messages))]);
+            let parts = futures_util::stream::iter([Ok::<_, Infallible>(with_reservation(
+                json.into(),
+                messages,
+            ))]);
             ([(header::CONTENT_TYPE, JSON)], Body::from_stream(parts)).into_response()
         }
         Some(Err(status)) => failure(&status),

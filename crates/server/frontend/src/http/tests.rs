@@ -36,7 +36,7 @@ async fn get(member: &TestServer, path: &str) -> (u16, String) {
 }
 
 async fn set_alarm(member: &TestServer, action: i32, alarm: AlarmType) {
-    let alarm = Alarm { action, member: 1, alarm: alarm.number(), is_disk: false };
+    let alarm = Alarm { action, member: 1, alarm: alarm.number(), is_member_full: false };
     member.propose(Operation::Alarm(alarm)).await;
 }
 

@@ -108,7 +108,7 @@ impl<S: AsyncWrite + Unpin> Buffered<S> {
         Pin::new(&mut self.socket).poll_flush(context)
     }
 
-    /// Takes as much as there is room for.
+    /// Takes as much as there is space for.
     fn poll_write(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if self.buffer.len() == BUFFER_BYTES_MAX {
             ready!(self.poll_send(context))?;
@@ -174,9 +174,9 @@ mod tests {
 
     use super::*;
 
-    /// Everything that arrives on the other side of a socket that takes at most `room` bytes at once.
-    async fn arriving(room: usize, writes: Vec<Vec<u8>>) -> Vec<u8> {
-        let (near, mut far) = tokio::io::duplex(room);
+    /// Everything that arrives on the other side of a socket that takes at most `capacity` bytes at once.
+    async fn arriving(capacity: usize, writes: Vec<Vec<u8>>) -> Vec<u8> {
+        let (near, mut far) = tokio::io::duplex(capacity);
         let writer = async move {
             let socket = CoalescingWriter::new(near);
             let mut near = socket.clone();
@@ -200,8 +200,12 @@ mod tests {
         let lengths = [1, 3000, 2000, 4096, 0, 17, 65_536, 100, 70_000, 5, 60_000, 10_000];
         let writes: Vec<Vec<u8>> =
             (0u8..).zip(lengths).map(|(byte, length)| vec![byte; length]).collect();
-        for room in [1, 7, 1000, 4096, 4100, 100_000] {
-            assert_eq!(arriving(room, writes.clone()).await, writes.concat(), "room {room}");
+        for capacity in [1, 7, 1000, 4096, 4100, 100_000] {
+            assert_eq!(
+                arriving(capacity, writes.clone()).await,
+                writes.concat(),
+                "capacity {capacity}"
+            );
         }
     }
 
@@ -209,7 +213,7 @@ mod tests {
     async fn other_tasks_run_while_a_client_sends_without_a_pause() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
         let mut bytes = vec![0; 4 * READ_BYTES_PER_TURN];
-        far.write_all(&bytes).await.expect("there is room");
+        far.write_all(&bytes).await.expect("there is space");
         let (mut socket, other) = (CoalescingWriter::new(near), tokio::spawn(async {}));
         let runner = socket.clone();
         let connection = async {
@@ -247,11 +251,11 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_does_not_read_is_neither_written_to_nor_read() {
         let (near, mut far) = tokio::io::duplex(8);
-        far.write_all(b"request").await.expect("there is room");
+        far.write_all(b"request").await.expect("there is space");
         let mut near = CoalescingWriter::new(near);
         let bytes = vec![0; 2 * BUFFER_BYTES_MAX];
         let write = near.write_all(&bytes);
-        timeout(Duration::ZERO, write).await.expect_err("there is room for half of it");
+        timeout(Duration::ZERO, write).await.expect_err("there is space for half of it");
         assert_eq!(near.lock().buffer.len(), BUFFER_BYTES_MAX);
         let mut buffer = vec![0; BUFFER_BYTES_MAX];
         timeout(Duration::ZERO, near.read(&mut buffer))

@@ -84,7 +84,7 @@ pub(super) struct Server {
     shutdown: Shutdown,
     grace: Duration,
     age_limit: AgeLimit,
-    holds_grpc_clients: bool,
+    delays_grpc_clients: bool,
     protocols: Protocols,
     admission: Arc<Admission>,
     limits: Arc<Limits>,
@@ -111,7 +111,7 @@ impl Server {
             shutdown,
             grace,
             age_limit: settings.age_limit,
-            holds_grpc_clients: settings.holds_grpc_clients,
+            delays_grpc_clients: settings.delays_grpc_clients,
             protocols,
             admission,
             limits,
@@ -144,7 +144,7 @@ impl Server {
         let opening = Box::pin(async {
             let mut opened = self.open(socket, address, Arc::clone(slot)).await?;
             opened.way_in.port_offset = port_offset;
-            self.hold_while_starting(&mut opened.socket).await.ok()?;
+            self.delay_while_starting(&mut opened.socket).await.ok()?;
             Some(opened)
         });
         let accepted = Instant::now();
@@ -203,8 +203,8 @@ impl Server {
     }
 
     /// Leaves a gRPC client unconnected while the member starts, so that it sends its calls to other members. Probes pass.
-    async fn hold_while_starting(&self, socket: &mut OpenedSocket<Socket>) -> io::Result<()> {
-        if self.holds_grpc_clients {
+    async fn delay_while_starting(&self, socket: &mut OpenedSocket<Socket>) -> io::Result<()> {
+        if self.delays_grpc_clients {
             return socket.until_request().await;
         }
         let Some(services) = &self.routes.grpc else { return Ok(()) };

@@ -110,13 +110,13 @@ mod tests {
             for byte in opening {
                 let wait = timeout(Duration::from_secs(600), opened.as_mut());
                 wait.await.expect_err("the client has not said enough");
-                far.write_all(&[*byte]).await.expect("there is room");
+                far.write_all(&[*byte]).await.expect("there is space");
             }
             let memory = api::limits::memory_budget::MemoryBudget::default();
             let limits = config::Config::from_flags(&[]).expect("valid").config.limits;
             let mut opened =
                 ClientSocket::new(opened.await.expect("it has begun"), memory, &limits);
-            far.write_all(b"rest").await.expect("there is room");
+            far.write_all(b"rest").await.expect("there is space");
             let mut read = vec![0; opening.len() + 4];
             opened.read_exact(&mut read).await.expect("all bytes are there");
             assert_eq!(read, [opening, b"rest"].concat());
@@ -130,7 +130,7 @@ mod tests {
         let long = [b"GET / HTTP/1.1\r\nA: ", &[b'a'; OPENING_BYTES_MAX][..]].concat();
         for opening in [tls, &long] {
             let (near, mut far) = tokio::io::duplex(2 * OPENING_BYTES_MAX);
-            far.write_all(opening).await.expect("there is room");
+            far.write_all(opening).await.expect("there is space");
             OpenedSocket::open(near).await.expect("nothing more is needed");
         }
     }

@@ -69,8 +69,8 @@ pub(super) fn admit<B>(
         METRICS.refused("headers");
         return Err(HeaderRefusal::TooLarge);
     }
-    let hold = || memory.hold_with(MemoryPriority::of(method), bytes as u64);
-    let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(hold);
+    let reserve = || memory.reserve_with(MemoryPriority::of(method), bytes as u64);
+    let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(reserve);
     reservation.transpose().map_err(|_| HeaderRefusal::NoMemory)
 }
 

@@ -41,7 +41,7 @@ const FREE_USELESS_FRAMES: u32 = 16;
 #[derive(Debug)]
 pub(super) struct ClientSocket<S> {
     input: ReadAhead<S>,
-    /// Checked already, but the library has had no room for them.
+    /// Checked already, but the library has had no space for them.
     checked_bytes: BytesMut,
     last_read: Instant,
     /// `None` once the client is known to send `host:port`.
@@ -92,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
                 return self.poll_checked(context, buffer);
             }
 
-            // A withheld head must become whole, however little room the library has.
+            // A withheld head must become whole, however little space the library has.
             let mut head = [0; FRAME_HEAD_BYTES];
             let mut head = ReadBuf::new(&mut head);
             ready!(self.poll_checked(context, &mut head))?;
@@ -107,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
-    /// `buffer` must have room for the head of a frame.
+    /// `buffer` must have space for the head of a frame.
     fn poll_checked(
         &mut self,
         context: &mut Context<'_>,
@@ -239,7 +239,8 @@ async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
 
     let limits = config::Config::from_flags(&[]).expect("the defaults").config.limits;
     let sent = connection(WINDOW_UPDATE);
-    for (piece_bytes, room) in (1..=sent.len()).flat_map(|it| (1..=12).map(move |room| (it, room)))
+    for (piece_bytes, capacity) in
+        (1..=sent.len()).flat_map(|it| (1..=12).map(move |capacity| (it, capacity)))
     {
         let (mut client, socket) = tokio::io::duplex(piece_bytes);
         let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
@@ -247,7 +248,7 @@ async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
 
         let mut read = Vec::new();
         let read_all = async {
-            let mut buffer = vec![0; if room == 12 { sent.len() } else { room }];
+            let mut buffer = vec![0; if capacity == 12 { sent.len() } else { capacity }];
             while let count @ 1.. = socket.read(&mut buffer).await? {
                 read.extend_from_slice(&buffer[..count]);
             }
@@ -258,6 +259,6 @@ async fn only_updates_of_late_streams_are_hidden_however_the_bytes_are_cut() {
             client.shutdown().await
         };
         tokio::try_join!(write, read_all).expect("it is in memory");
-        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes} and {room}");
+        assert_eq!(read, connection(UNKNOWN_KIND), "in pieces of {piece_bytes} and {capacity}");
     }
 }

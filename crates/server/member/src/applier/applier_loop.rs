@@ -23,7 +23,7 @@ use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, ReceivedSnapshot,
 };
 use state::members::Member;
-use state::memory_room::MemoryRoom;
+use state::memory_planner::MemoryStatus;
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
 use state::{ClusterTime, KeyspaceId, LogIndex, MemberId, State};
@@ -39,7 +39,7 @@ use super::engines::{self, Installer};
 use super::lease_counts::LeaseCounts;
 use super::pressure::{self, Pressure};
 use super::state_saver::StateSaver;
-use super::sweep_pace::SweepPace;
+use super::sweep_schedule::SweepSchedule;
 use super::table_changes;
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
@@ -65,7 +65,7 @@ pub(crate) struct ApplierLoop {
     /// When to look for requests that have waited too long, and for free space on the disk.
     next_check: Instant,
     busy: Busy,
-    sweep_pace: SweepPace,
+    sweep_schedule: SweepSchedule,
     compaction_times: CompactionTimes,
     /// The log disk cannot extend the log.
     is_log_full: bool,
@@ -142,11 +142,14 @@ impl ApplierLoop {
             time: state.time(),
             next_check: Instant::now(),
             busy: admission.busy.clone(),
-            sweep_pace: SweepPace::new(admission.busy.duty_cycle(), config.compaction_batches),
+            sweep_schedule: SweepSchedule::new(
+                admission.busy.duty_cycle(),
+                config.compaction_batches,
+            ),
             compaction_times: CompactionTimes::new(state),
             is_log_full: false,
             disk_planner: DiskPlanner::new(
-                state.tables().alarms.full_disks().contains(&handle.member_id()),
+                state.tables().alarms.full_members().contains(&handle.member_id()),
             ),
             disk_room: DiskRoom::default(),
             applier,
@@ -410,13 +413,13 @@ impl ApplierLoop {
         }
         let alarm = AlarmMember { member: self.member, alarm: AlarmType::NO_SPACE };
         // Full memory has the same alarm. The consensus is not told, so no state is given up for it.
-        let memory = self.outputs.pressure.admission.memory_room();
-        let has_room = !room.is_used_up() && memory == MemoryRoom::Enough;
+        let memory = self.outputs.pressure.admission.memory_status();
+        let has_space = !room.is_used_up() && memory == MemoryStatus::Enough;
         match state.tables().alarms.contains(alarm) {
-            false if room.is_full || memory == MemoryRoom::Full => {
-                self.inbox.push_back(ApplierInput::DiskFull)
+            false if room.is_full || memory == MemoryStatus::Full => {
+                self.inbox.push_back(ApplierInput::MemberFull)
             }
-            true if has_room => self.inbox.push_back(ApplierInput::DiskHasRoom),
+            true if has_space => self.inbox.push_back(ApplierInput::MemberHasSpace),
             _ => {}
         }
     }
@@ -480,7 +483,7 @@ impl ApplierLoop {
 
     /// When [`ApplierLoop::sweep`] goes on; `None` if its last call has found no garbage.
     pub(crate) fn sweep_due(&self) -> Option<Instant> {
-        self.sweep_pace.due()
+        self.sweep_schedule.due()
     }
 
     /// Whether there is garbage that [`ApplierLoop::sweep`] has not found yet.
@@ -494,7 +497,7 @@ impl ApplierLoop {
     /// The engine failed.
     pub(crate) fn sweep(&mut self) -> Result<(), CoreError> {
         let begun = Instant::now();
-        let Some(run) = self.sweep_pace.begin(begun, self.applier.garbage()) else {
+        let Some(run) = self.sweep_schedule.begin(begun, self.applier.garbage()) else {
             return Ok(());
         };
         loop {
@@ -504,8 +507,8 @@ impl ApplierLoop {
             let removed = usize::try_from(removed).expect("a step removes few versions");
 
             let now = Instant::now();
-            if !self.sweep_pace.step(&run, now, removed, self.applier.garbage()) {
-                self.sweep_pace.end(&run, now, self.applier.garbage());
+            if !self.sweep_schedule.step(&run, now, removed, self.applier.garbage()) {
+                self.sweep_schedule.end(&run, now, self.applier.garbage());
                 break;
             }
         }

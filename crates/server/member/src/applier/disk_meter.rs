@@ -87,7 +87,7 @@ impl DiskMeter {
             working_bytes: needs.working_bytes() + self.deletion_bytes,
             free_bytes: Volume::of(&self.state)
                 .free_bytes
-                .saturating_add(self.reserve.held_bytes()),
+                .saturating_add(self.reserve.allocated_bytes()),
             log_free_bytes: if is_log_full { 0 } else { Volume::of(&self.log).free_bytes },
             margin_bytes: self.margin_bytes,
             is_rewriting: false,

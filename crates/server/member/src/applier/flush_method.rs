@@ -9,7 +9,7 @@ use config::Config;
 use replication::save_schedule::SaveKind;
 use state::LogIndex;
 use state::engine::EngineError;
-use storage::read_back::{Damage, Pace};
+use storage::read_back::{Damage, Throttle};
 use storage::rocks::{Flusher, RocksOptions};
 use storage::volume::{Reserve, Volume};
 use telemetry::metrics::METRICS;
@@ -140,7 +140,7 @@ impl DiskNeeds for FlushMethod {
 }
 
 impl Upkeep for FlushMethod {
-    fn read_back(&self, throttle: Pace<'_>) -> Result<Vec<Damage>> {
+    fn read_back(&self, throttle: Throttle<'_>) -> Result<Vec<Damage>> {
         if self.damage().is_none() {
             self.flusher.read_back(throttle)?;
         }

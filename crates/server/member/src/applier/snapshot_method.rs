@@ -11,7 +11,7 @@ use replication::save_schedule::SaveKind;
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineError;
 use state::{ClusterId, LogIndex};
-use storage::read_back::{Damage, Pace};
+use storage::read_back::{Damage, Throttle};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 use telemetry::metrics::METRICS;
 
@@ -147,7 +147,7 @@ impl DiskNeeds for SnapshotMethod {
 }
 
 impl Upkeep for SnapshotMethod {
-    fn read_back(&self, throttle: Pace<'_>) -> anyhow::Result<Vec<Damage>> {
+    fn read_back(&self, throttle: Throttle<'_>) -> anyhow::Result<Vec<Damage>> {
         let mut found = Vec::new();
         for name in self.files.list()? {
             found.extend(self.files.read_back(name, throttle)?);

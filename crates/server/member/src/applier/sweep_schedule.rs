@@ -28,7 +28,7 @@ const SWEEP_RETRY_MAX: Duration = Duration::from_millis(64);
 
 /// Tells when superseded versions are removed and for how long.
 #[derive(Debug)]
-pub(crate) struct SweepPace {
+pub(crate) struct SweepSchedule {
     /// When the next run begins at the earliest; `None` while there is nothing to remove.
     due: Option<Instant>,
     /// The next pause while a view holds everything that could be removed.
@@ -47,13 +47,13 @@ pub(crate) struct SweepRun {
     late: Duration,
 }
 
-impl SweepPace {
+impl SweepSchedule {
     /// Nothing has to be removed yet.
-    pub(crate) fn new(duty_cycle: DutyCycle, batches: Option<CompactionBatches>) -> SweepPace {
-        SweepPace { due: None, retry: SWEEP_RETRY, duty_cycle, batches, batch_versions: 0 }
+    pub(crate) fn new(duty_cycle: DutyCycle, batches: Option<CompactionBatches>) -> SweepSchedule {
+        SweepSchedule { due: None, retry: SWEEP_RETRY, duty_cycle, batches, batch_versions: 0 }
     }
 
-    /// When to call [`SweepPace::begin`] again, at the latest.
+    /// When to call [`SweepSchedule::begin`] again, at the latest.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due
     }
@@ -135,7 +135,7 @@ mod tests {
     /// A applier whose clock moves by what is done, and by nothing else.
     struct Thread {
         busy: Busy,
-        pace: SweepPace,
+        schedule: SweepSchedule,
         now: Instant,
         /// The time that removing all garbage takes.
         garbage: Duration,
@@ -149,7 +149,7 @@ mod tests {
         fn with_garbage(garbage: Duration) -> Thread {
             let busy = Busy::default();
             Thread {
-                pace: SweepPace::new(busy.duty_cycle(), None),
+                schedule: SweepSchedule::new(busy.duty_cycle(), None),
                 busy,
                 now: Instant::now(),
                 garbage,
@@ -178,26 +178,26 @@ mod tests {
 
         /// As the applier does at the end of each turn.
         fn sweep(&mut self) {
-            let Some(run) = self.pace.begin(self.now, self.garbage()) else { return };
+            let Some(run) = self.schedule.begin(self.now, self.garbage()) else { return };
             let begin = self.now;
             loop {
                 self.now += STEP;
                 if !self.is_held {
                     self.garbage = self.garbage.saturating_sub(STEP);
                 }
-                if !self.pace.step(&run, self.now, SWEEP_VERSIONS_PER_SLICE, self.garbage()) {
+                if !self.schedule.step(&run, self.now, SWEEP_VERSIONS_PER_SLICE, self.garbage()) {
                     break;
                 }
             }
             self.runs += 1;
             self.swept += self.now - begin;
             self.longest_run = self.longest_run.max(self.now - begin);
-            self.pace.end(&run, self.now, self.garbage());
+            self.schedule.end(&run, self.now, self.garbage());
         }
 
         /// Waits without inputs until the next run; returns how long that was.
         fn idle(&mut self) -> Duration {
-            let due = self.pace.due().expect("there is garbage");
+            let due = self.schedule.due().expect("there is garbage");
             let pause = due.saturating_duration_since(self.now);
             self.now += pause;
             self.sweep();
@@ -216,7 +216,7 @@ mod tests {
         let mut thread = Thread::with_garbage(1000 * STEP);
         let begin = thread.now;
         thread.sweep();
-        while thread.pace.due().is_some() {
+        while thread.schedule.due().is_some() {
             assert_eq!(thread.idle(), Duration::ZERO);
         }
         assert_eq!(thread.garbage(), Garbage::None);
@@ -229,7 +229,7 @@ mod tests {
         let pause = Duration::from_millis(10);
         let batches = CompactionBatches { versions: 2 * SWEEP_VERSIONS_PER_SLICE + 1, pause };
         let mut thread = Thread::with_garbage(PLENTY);
-        thread.pace = SweepPace::new(thread.busy.duty_cycle(), Some(batches));
+        thread.schedule = SweepSchedule::new(thread.busy.duty_cycle(), Some(batches));
         thread.sweep();
         let pauses: Vec<Duration> = (0..6).map(|_| thread.idle()).collect();
         assert_eq!(pauses, [Duration::ZERO, Duration::ZERO, pause].repeat(2));
@@ -319,13 +319,13 @@ mod tests {
     #[test]
     fn a_pause_of_the_process_during_a_run_does_not_count_as_work() {
         let busy = Busy::default();
-        let mut pace = SweepPace::new(busy.duty_cycle(), None);
+        let mut schedule = SweepSchedule::new(busy.duty_cycle(), None);
         let begin = Instant::now();
         busy.note();
-        let run = pace.begin(begin, Garbage::Removable).expect("it is time");
+        let run = schedule.begin(begin, Garbage::Removable).expect("it is time");
         let end = begin + Duration::from_secs(3600);
-        pace.end(&run, end, Garbage::Removable);
-        assert_eq!(pace.due(), Some(end + SWEEP_LATE_MAX));
+        schedule.end(&run, end, Garbage::Removable);
+        assert_eq!(schedule.due(), Some(end + SWEEP_LATE_MAX));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use replication::save_schedule::SaveKind;
 use state::LogIndex;
 use storage::data_dir::DataDir;
-use storage::read_back::{Damage, Pace};
+use storage::read_back::{Damage, Throttle};
 
 use super::engine_controls::{AppliedState, DiskNeeds, MemoryUse, SaveMethod, Upkeep};
 use crate::requests::messages::SavedState;
@@ -56,7 +56,7 @@ impl DiskNeeds for UnusedFiles {
 }
 
 impl Upkeep for UnusedFiles {
-    fn read_back(&self, _throttle: Pace<'_>) -> Result<Vec<Damage>> {
+    fn read_back(&self, _throttle: Throttle<'_>) -> Result<Vec<Damage>> {
         Ok(Vec::new())
     }
 

@@ -63,7 +63,7 @@ impl MemberHandle {
     /// See [`RequestError`].
     pub async fn raise_nospace(&self) -> Result<(), RequestError> {
         let alarm = AlarmType::NO_SPACE.number();
-        let alarm = Alarm { action: 1, member: self.member.0, alarm, is_disk: false };
+        let alarm = Alarm { action: 1, member: self.member.0, alarm, is_member_full: false };
         // Only for this command: it would read the wrong keyspace.
         let default = MemberInfo { keyspace: KeyspaceId::DEFAULT, ..MemberInfo::clone(self) };
         MemberHandle(Arc::new(default)).propose(Operation::Alarm(alarm)).await.map(|_| ())
@@ -102,7 +102,7 @@ impl MemberHandle {
         let command = command.encode_to_vec();
         let memory = self.admission.commands.take(command.len() as u64);
         let sent = memory.ok_or(RequestError::TooManyRequests).map(|memory| {
-            let command = admission::hold(command.into(), memory);
+            let command = admission::with_reservation(command.into(), memory);
             submit(&self.core, CoreInput::Propose { request, command, reply, span });
         });
         async move {

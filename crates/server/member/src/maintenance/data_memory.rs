@@ -12,7 +12,7 @@ use config::Engine;
 use conventions::size;
 use state::apply_memory::Prices;
 use state::footprint::Footprint;
-use state::memory_room::{MemoryLimits, MemoryPlanner, MemoryUsage};
+use state::memory_planner::{MemoryLimits, MemoryPlanner, MemoryUsage};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 
@@ -25,7 +25,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// The size of the data visits all keyspaces. While it cannot matter, it is taken only so often.
 const DATA_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Gives each reading of the memory to the admission, with the room that the data leaves.
+/// Gives each reading of the memory to the admission, with what the data leaves free.
 #[derive(Clone)]
 pub struct DataMemory {
     handle: MemberHandle,
@@ -89,17 +89,17 @@ impl DataMemory {
 
         let admission = self.handle.admission();
         let now_ms = self.begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
-        let room = self.planner.plan(now_ms, usage);
-        if room != admission.memory_room() {
-            memory::log_room(room, usage, limit);
+        let status = self.planner.plan(now_ms, usage);
+        if status != admission.memory_status() {
+            memory::log_status(status, usage, limit);
         }
 
-        self.handle.peers.share_room(self.planner.shared(usage));
+        self.handle.peers.share_free_memory(self.planner.shared(usage));
         admission.set_others_filled(self.planner.are_others_filled(usage));
 
         let prices = Prices::of(self.handle.config().engine == Engine::Memory);
-        admission.applying.set_room(self.planner.plan_applying(usage, prices));
-        admission.set_memory(limit.saturating_sub(usage.claimed_bytes()), room);
+        admission.applying.set_limits(self.planner.plan_applying(usage, prices));
+        admission.set_memory(limit.saturating_sub(usage.claimed_bytes()), status);
         admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
 
@@ -168,7 +168,7 @@ impl DataMemory {
             leased_bytes,
             versions: size.versions,
             live_keys: footprint.live_keys,
-            others: handle.peers.room_of_others(),
+            others: handle.peers.free_memory_of_others(),
         }
     }
 

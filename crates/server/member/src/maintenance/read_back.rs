@@ -21,7 +21,7 @@ use replication::consensus::DurableFiles;
 use replication::messages::{ConsensusInput, DamagedFile, SegmentId};
 use state::repair::Cause;
 use storage::data_dir::DataDir;
-use storage::read_back::{Damage, Pace, check_log};
+use storage::read_back::{Damage, Throttle, check_log};
 use telemetry::metrics::METRICS;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -129,7 +129,7 @@ impl ReadBack {
 
     async fn check_state(&mut self) -> Result<()> {
         let check = self.ask(|reply| CoreInput::Applier(ApplierMessage::CheckState(reply))).await?;
-        let mut found = self.read(move |_, pace| check(pace)).await?;
+        let mut found = self.read(move |_, throttle| check(throttle)).await?;
         found.retain(|damage| self.must_rewrite(damage));
         if !found.is_empty() {
             self.save_state().await?;
@@ -140,8 +140,8 @@ impl ReadBack {
 
     async fn check_log(&mut self) -> Result<()> {
         let durable = self.durable_files().await?;
-        let found =
-            self.read(move |data_dir, pace| Ok(check_log(&data_dir.log(), &durable, pace)?));
+        let found = self
+            .read(move |data_dir, throttle| Ok(check_log(&data_dir.log(), &durable, throttle)?));
         let Some((segment, damage)) = found.await? else { return Ok(()) };
         // The file of a segment is recycled only after the consensus has dropped it.
         if self.last_entry_through(segment).await?.is_none() || !self.must_rewrite(&damage) {
@@ -190,17 +190,17 @@ impl ReadBack {
     /// of the old engine.
     async fn read<T: Send + 'static>(
         &mut self,
-        check: impl FnOnce(&DataDir, Pace<'_>) -> Result<T> + Send + 'static,
+        check: impl FnOnce(&DataDir, Throttle<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (reply, result) = oneshot::channel();
         let (data_dir, installations) =
             (Arc::clone(&self.data_dir), self.handle.status.installations.subscribe());
         let work = move || {
-            let (mut read_bytes, mut paced_bytes) = (0, 0);
+            let (mut read_bytes, mut throttled_bytes) = (0, 0);
             let checked = check(&data_dir, &mut |bytes| {
                 read_bytes += bytes;
-                while read_bytes - paced_bytes >= STEP_BYTES {
-                    paced_bytes += STEP_BYTES;
+                while read_bytes - throttled_bytes >= STEP_BYTES {
+                    throttled_bytes += STEP_BYTES;
                     std::thread::sleep(STEP_PAUSE);
                     if reply.is_closed() || installations.has_changed().unwrap_or(true) {
                         return ControlFlow::Break(());

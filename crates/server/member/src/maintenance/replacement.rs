@@ -40,7 +40,12 @@ pub(super) enum AlarmAction {
 
 pub(super) fn corrupt_alarm(action: AlarmAction, member: state::MemberId) -> Operation {
     let alarm = AlarmType::CORRUPT.number();
-    Operation::Alarm(Alarm { action: action as i32, member: member.0, alarm, is_disk: false })
+    Operation::Alarm(Alarm {
+        action: action as i32,
+        member: member.0,
+        alarm,
+        is_member_full: false,
+    })
 }
 
 /// Whether this member repairs itself without a person.

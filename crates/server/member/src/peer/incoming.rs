@@ -237,8 +237,8 @@ async fn until_expelled(peers: &Peers, headers: &HeaderMap) -> Refusal {
 /// Hands a message to the core thread; `false` if it is invalid or too many are waiting.
 fn deliver(peers: &Peers, from: MemberId, encoded: &Bytes) -> bool {
     let message = match PeerMessage::decode(encoded) {
-        Ok(PeerMessage::Room(room)) => {
-            peers.0.rooms.lock().receive(std::time::Instant::now(), from, room);
+        Ok(PeerMessage::FreeMemory(free)) => {
+            peers.0.free_memory.lock().receive(std::time::Instant::now(), from, free);
             return true;
         }
         Ok(message) => message,

@@ -27,7 +27,7 @@ impl PeerInbox {
     pub(crate) fn reserve(&self, message: &PeerMessage, bytes: usize) -> Option<Reservation> {
         let budget = match message {
             PeerMessage::Consensus(_) => &self.consensus,
-            PeerMessage::Applier(_) | PeerMessage::Traced(_) | PeerMessage::Room(_) => {
+            PeerMessage::Applier(_) | PeerMessage::Traced(_) | PeerMessage::FreeMemory(_) => {
                 &self.applier
             }
         };

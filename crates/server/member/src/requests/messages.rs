@@ -22,7 +22,7 @@ use state::command::Principal;
 use state::members::MemberChange;
 use state::{KeyspaceId, LogIndex, MemberId, RequestId};
 use storage::log_disk::LogEvent;
-use storage::read_back::{Damage, Pace};
+use storage::read_back::{Damage, Throttle};
 use telemetry::stages::LogTimes;
 use telemetry::traces::SpanId;
 use tokio::sync::oneshot;
@@ -169,7 +169,7 @@ impl ApplierMessage {
 }
 
 /// Reads the saved states from the disk, and returns the damaged files that [`ApplierMessage::RewriteState`] replaces.
-pub type StateCheck = Box<dyn FnOnce(Pace<'_>) -> anyhow::Result<Vec<Damage>> + Send>;
+pub type StateCheck = Box<dyn FnOnce(Throttle<'_>) -> anyhow::Result<Vec<Damage>> + Send>;
 
 /// A state that was saved outside the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

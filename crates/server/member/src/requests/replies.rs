@@ -50,7 +50,7 @@ pub enum RequestError {
     /// Too much is waiting already; nothing was written.
     #[error("too many requests")]
     TooManyRequests,
-    /// Full disks forbid new data; nothing was written.
+    /// The disks or the memory of the members are full; nothing was written.
     #[error("database space exceeded")]
     NoSpace,
 }

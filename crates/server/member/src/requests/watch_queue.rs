@@ -10,7 +10,7 @@
 //! reading holds no events for long.
 //!
 //! Streams share the events of a turn. Two limits apply: to the events in one queue, and to all events in memory,
-//! each counted once (`HeldEvents`).
+//! each counted once (`QueuedEvents`).
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -167,7 +167,7 @@ pub struct WatchQueues {
     queues: HashMap<StreamId, Arc<WatchQueue>>,
     /// The keyspace of each stream that is not one of `default`.
     keyspaces: HashMap<StreamId, KeyspaceId>,
-    held: HeldEvents,
+    queued: QueuedEvents,
     /// Streams whose queue was full, and which have not rejoined.
     lagging: HashSet<StreamId>,
     timed: TimedTurns,
@@ -255,9 +255,9 @@ impl WatchQueues {
 
     /// Updates the metrics.
     pub fn update_metrics(&mut self) {
-        self.held.prune();
-        METRICS.data.set_memory("watch_events", self.held.bytes as u64);
-        let events: usize = self.held.batches.iter().map(|held| held.events_count).sum();
+        self.queued.prune();
+        METRICS.data.set_memory("watch_events", self.queued.bytes as u64);
+        let events: usize = self.queued.batches.iter().map(|queued| queued.events_count).sum();
         METRICS.watches.pending_events.set(signed(events as u64));
         METRICS.data.watch_streams.set(signed(self.queues.len() as u64));
         METRICS.data.watch_streams_behind.set(signed(self.lagging.len() as u64));
@@ -273,14 +273,14 @@ impl WatchQueues {
         // The stream has just ended: drop the input, and do not report a full queue.
         let Some(queue) = self.queues.get(&stream) else { return true };
         let (events_bytes, timed_since) = match &input {
-            StreamInput::Events(batch) => (self.held.add(batch), self.timed.since()),
+            StreamInput::Events(batch) => (self.queued.add(batch), self.timed.since()),
             StreamInput::Reached { .. }
             | StreamInput::NextChanges { .. }
             | StreamInput::Lagged { .. } => (0, None),
         };
-        let events_bytes_max = if self.held.bytes <= self.limits.total_bytes / 2 {
+        let events_bytes_max = if self.queued.bytes <= self.limits.total_bytes / 2 {
             self.limits.stream_bytes
-        } else if self.held.bytes <= self.limits.total_bytes || events_bytes == 0 {
+        } else if self.queued.bytes <= self.limits.total_bytes || events_bytes == 0 {
             // Only streams that keep up get more, so that the others do not slow them down.
             WATCH_QUEUE_BYTES_SHORT
         } else {
@@ -305,21 +305,21 @@ impl WatchQueues {
 
 /// The events that any stream still has to send, each batch counted once.
 #[derive(Debug, Default)]
-struct HeldEvents {
-    batches: Vec<HeldBatch>,
+struct QueuedEvents {
+    batches: Vec<QueuedBatch>,
     /// The sum over `batches`: at most [`WATCH_EVENTS_BYTES_PRUNED`] of it have been dropped by all streams.
     bytes: usize,
     prune_at_bytes: usize,
 }
 
 #[derive(Debug)]
-struct HeldBatch {
+struct QueuedBatch {
     batch: Weak<EventBatch>,
     bytes: usize,
     events_count: usize,
 }
 
-impl HeldEvents {
+impl QueuedEvents {
     /// Counts a batch that is about to be queued, and returns its bytes.
     fn add(&mut self, batch: &Arc<EventBatch>) -> usize {
         // The streams of a turn get its batch one after the other.
@@ -331,8 +331,8 @@ impl HeldEvents {
         if self.bytes >= self.prune_at_bytes {
             self.prune();
         }
-        let bytes = batch.held_bytes();
-        self.batches.push(HeldBatch {
+        let bytes = batch.memory_bytes();
+        self.batches.push(QueuedBatch {
             batch: Arc::downgrade(batch),
             bytes,
             events_count: batch.count(),
@@ -342,8 +342,8 @@ impl HeldEvents {
     }
 
     fn prune(&mut self) {
-        self.batches.retain(|held| held.batch.strong_count() > 0);
-        self.bytes = self.batches.iter().map(|held| held.bytes).sum();
+        self.batches.retain(|queued| queued.batch.strong_count() > 0);
+        self.bytes = self.batches.iter().map(|queued| queued.bytes).sum();
         self.prune_at_bytes = self.bytes + WATCH_EVENTS_BYTES_PRUNED;
     }
 }
@@ -441,7 +441,7 @@ mod tests {
         pair.lag(7);
         let lagged = pair.pop();
         assert!(matches!(lagged, Some(StreamInput::Lagged { through: Revision(7) })), "{lagged:?}");
-        assert!(pair.push(reached(1)), "there is room again");
+        assert!(pair.push(reached(1)), "there is space again");
     }
 
     #[test]
@@ -470,9 +470,9 @@ mod tests {
                     queues.mark_lagging(*stream, lagged, batcher);
                 }
             }
-            pair.queues.held.prune();
-            let held_bytes = pair.queues.held.bytes;
-            assert!(held_bytes <= LIMITS.total_bytes + 1000 * KIB, "{held_bytes} bytes");
+            pair.queues.queued.prune();
+            let queued_bytes = pair.queues.queued.bytes;
+            assert!(queued_bytes <= LIMITS.total_bytes + 1000 * KIB, "{queued_bytes} bytes");
         }
         assert!(pair.push(events(100 * KIB)), "an empty queue takes more");
         assert!(pair.pop().is_some());

@@ -12,7 +12,7 @@ use storage::volume::Volume;
 /// The plain defaults serve so much data, which is the most that etcd recommends.
 const ORDINARY_DATA_BYTES: u64 = 8 << 30;
 
-/// The cache takes one of so many parts of the further data or the memory. That is a quarter of the memory reserve, and leaves room for
+/// The cache takes one of so many parts of the further data or the memory. That is a quarter of the memory reserve, and leaves space for
 /// other members on the machine. The kernel caches files in the free memory.
 const CACHE_PARTS: u64 = 32;
 

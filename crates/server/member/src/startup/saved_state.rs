@@ -66,7 +66,7 @@ impl SavedState {
         let SavedState { state, controls, damaged, .. } = self;
         let open =
             if state.applied() == LogIndex(0) { SavedState::empty } else { SavedState::read };
-        // The memory may not have room for two states.
+        // Two states may not fit into the memory.
         drop(state);
 
         let installer = Installer::new(config.clone(), Arc::clone(data_dir));

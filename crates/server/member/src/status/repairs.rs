@@ -59,7 +59,9 @@ impl SharedStatus {
             let verb = if repair.is_complete { "repaired" } else { "began to repair" };
             tracing::warn!(%member, name, cause = cause.name(), index, "{verb} a member: {cause}");
         }
-        for id in new.repairs.held.keys().filter(|id| !old.repairs.held.contains_key(id)) {
+        for id in
+            new.repairs.over_budget.keys().filter(|id| !old.repairs.over_budget.contains_key(id))
+        {
             let (member, name) = (MemberId(*id), member_name(new, MemberId(*id)));
             tracing::error!(
                 %member,

@@ -45,7 +45,7 @@ pub(super) async fn serve_during<T>(
     let others =
         [sockets.clients, sockets.http, sockets.monitoring].into_iter().flatten().collect();
     let settings =
-        ListenSettings { holds_grpc_clients: true, ..ListenSettings::new(config, &admission) };
+        ListenSettings { delays_grpc_clients: true, ..ListenSettings::new(config, &admission) };
     let probes = start(others, probes, PageGuard::for_clients(config), &tls.clients, settings)?;
 
     let ended = wait(dialer).await;

@@ -699,7 +699,7 @@ fn a_program_that_embeds_the_server_uses_the_same_flags() {
 }
 
 #[test]
-fn only_the_lists_of_tenants_are_paced_by_default() {
+fn only_the_lists_of_tenants_are_throttled_by_default() {
     let rates = |line: &str| {
         let limits = started(line, &[]).config.limits;
         [limits.user_list_rate, limits.tenant_list_rate].map(|rate| rate.map(u64::from))

@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use super::{DataDir, Location};
 use crate::archive::BackupContent;
 use crate::files::{
-    FileError, PacedWriter, create_dir, create_truncated, names_in, sync_dir, temporary_name,
+    FileError, SyncingWriter, create_dir, create_truncated, names_in, sync_dir, temporary_name,
 };
-use crate::limits::PACED_SYNC_BYTES;
+use crate::limits::INCREMENTAL_SYNC_BYTES;
 use crate::volume::Volume;
 
 const PREFIX: &str = "set-aside-outvoted-";
@@ -89,7 +89,7 @@ fn write(path: &Path, mut content: BackupContent) -> Result<(), FileError> {
         if Volume::measure(path)?.free_bytes < content.total_bytes() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let mut writer = PacedWriter::new(file, PACED_SYNC_BYTES);
+        let mut writer = SyncingWriter::new(file, INCREMENTAL_SYNC_BYTES);
         while let Some(chunk) = content.next_chunk().map_err(io::Error::other)? {
             writer.write_all(&chunk)?;
         }

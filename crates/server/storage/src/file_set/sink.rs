@@ -4,7 +4,8 @@
 //!   append ─▶ 000012.sst.part ── another thread: read back, compare the CRC, sync ─▶ 000012.sst
 //! ```
 //!
-//! The next file arrives meanwhile. Syncs are not paced: the log of a member that waits for a snapshot takes no entries.
+//! The next file arrives meanwhile. A file is synced only at its end: the log of a member that
+//! waits for a snapshot takes no entries.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read as _, Write as _};

@@ -5,7 +5,7 @@
 //!            └ its checksum covers the encrypted bytes
 //! ```
 //!
-//! `replication` leaves room for the seal. So a record has the same place and size on disk as in the log, and whether it is
+//! `replication` leaves space for the seal. So a record has the same place and size on disk as in the log, and whether it is
 //! torn, damaged or void is decided without a key. Only then the payload is decrypted.
 //!
 //! Records after a damaged one stay encrypted: replay needs their frames only.
@@ -36,7 +36,7 @@ impl LogSealer {
     }
 
     /// # Panics
-    /// The first write does not begin a segment, or a record has no room for a seal.
+    /// The first write does not begin a segment, or a record has no space for a seal.
     pub(super) fn seal(&mut self, write: LogWrite) -> LogWrite {
         let mut bytes = Vec::from(write.bytes);
         let record = if write.offset == 0 {
@@ -49,7 +49,7 @@ impl LogSealer {
             &mut bytes[..]
         };
         let (segment, header) = self.segment.as_ref().expect("a start begins a segment");
-        assert!(record::has_seal(record), "log write {} has no room for a seal", write.number);
+        assert!(record::has_seal(record), "log write {} has no space for a seal", write.number);
         let context = context(header, record);
         self.keys.seal(&context, &mut record[FRAME_BYTES..]);
         record::write_checksum(record, segment.seed());

@@ -20,7 +20,7 @@ use rustix::fs::Advice;
 
 use crate::files::preallocate;
 use crate::folder::{Folder, Names};
-use crate::limits::PACED_SYNC_BYTES;
+use crate::limits::INCREMENTAL_SYNC_BYTES;
 use crate::volume::btrfs;
 
 /// The folder of the log.
@@ -192,7 +192,7 @@ fn allocate(path: &Path, bytes: u64, durable: bool) -> io::Result<u64> {
     // The file system cannot allocate blocks without writing them.
     let mut offset = 0;
     while offset < bytes {
-        let step = PACED_SYNC_BYTES.min(bytes - offset);
+        let step = INCREMENTAL_SYNC_BYTES.min(bytes - offset);
         write_zeros(&file, offset, step)?;
         file.sync_data()?;
         offset += step;

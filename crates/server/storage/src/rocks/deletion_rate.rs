@@ -20,7 +20,7 @@ pub(super) fn set(options: &mut Options) -> Result<(), Error> {
             manager,
             DELETED_BYTES_PER_S,
         );
-        // By default, the pace ends while a quarter of the files waits, as after each compaction of a small engine.
+        // By default, the limit ends while a quarter of the files waits, as after each compaction of a small engine.
         librocksdb_sys::rocksdb_sst_file_manager_set_max_trash_db_ratio(manager, 1.0);
         librocksdb_sys::rocksdb_options_set_sst_file_manager(options.as_raw_ptr(), manager);
         librocksdb_sys::rocksdb_sst_file_manager_destroy(manager);

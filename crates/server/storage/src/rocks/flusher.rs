@@ -18,7 +18,7 @@ use state::engine::EngineError;
 
 use super::layout::{CHANGES, FAMILIES, METADATA};
 use super::{RocksActivity, RocksOptions, Shared, engine_error, read_back};
-use crate::read_back::{Damage, Pace};
+use crate::read_back::{Damage, Throttle};
 use crate::volume::Reserve;
 
 /// Flushes an engine. The calling thread waits for the disk, while another thread goes on
@@ -66,8 +66,8 @@ impl Flusher {
     ///
     /// # Errors
     /// They cannot be read for another reason than damage.
-    pub fn read_back(&self, pace: Pace<'_>) -> Result<(), EngineError> {
-        read_back::check(&self.shared, pace)
+    pub fn read_back(&self, throttle: Throttle<'_>) -> Result<(), EngineError> {
+        read_back::check(&self.shared, throttle)
     }
 
     /// The first damage that any read or compaction of this engine has found.

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::deletion_pace;
+use super::deletion_rate;
 
 /// The directory of an open engine.
 pub(super) struct EngineFolder {
@@ -36,7 +36,7 @@ impl EngineFolder {
 impl Drop for EngineFolder {
     fn drop(&mut self) {
         if self.is_writable {
-            deletion_pace::finish(&self.path);
+            deletion_rate::finish(&self.path);
         }
 
         if *self.is_discarded.get_mut()

@@ -116,7 +116,7 @@ pub(super) fn open(
     let cache = BlockCache::concurrent(options);
     let mut database = options.database(path, &cache).map_err(rocks)?;
     if options.has_full_size_files() {
-        super::deletion_pace::set(&mut database).map_err(rocks)?;
+        super::deletion_rate::set(&mut database).map_err(rocks)?;
     }
     let compaction_damage = Some(CompactionDamage::listen(&mut database, path));
     let opening_bytes = opening_buffer_bytes(path, options);

@@ -161,7 +161,7 @@ impl RocksOptions {
             let buffers = size(self.write_buffer_bytes);
             options.set_write_buffer_size(size(opening_buffer_bytes));
             // A large deletion fills buffers faster than they are flushed. Small buffers belong to
-            // a small member, whose reserve has no room for four of them.
+            // a small member, whose reserve has no space for four of them.
             options.set_max_write_buffer_number(if self.has_full_size_files() { 4 } else { 2 });
             // A scan opens all of them. With few open files, these are the defaults of RocksDB.
             let files = i32::try_from((self.open_files / 16).clamp(20, LEVEL_0_FILES_MAX))

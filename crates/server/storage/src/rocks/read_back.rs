@@ -12,7 +12,7 @@ use super::block_cache::BlockCache;
 use super::damage::is_damage;
 use super::layout::FAMILIES;
 use super::{RocksOptions, Shared};
-use crate::read_back::{Pace, READ_BYTES, UncachedFile};
+use crate::read_back::{READ_BYTES, Throttle, UncachedFile};
 
 /// The files are opened again after so many bytes, so that those which compactions have deleted free their space.
 const SLICE_BYTES: usize = 256 << 20;
@@ -30,11 +30,11 @@ pub(super) struct Position {
     key: Vec<u8>,
 }
 
-pub(super) fn check(shared: &Shared, pace: Pace<'_>) -> Result<(), EngineError> {
+pub(super) fn check(shared: &Shared, throttle: Throttle<'_>) -> Result<(), EngineError> {
     let (mut position, mut failures) = (Position::default(), 0);
     loop {
         let before = position.clone();
-        match open(shared).and_then(|db| scan_slice(&db, &mut position, pace)) {
+        match open(shared).and_then(|db| scan_slice(&db, &mut position, throttle)) {
             Ok(ControlFlow::Break(())) => return Ok(()),
             Ok(ControlFlow::Continue(())) => failures = 0,
             Err(error) => {
@@ -80,17 +80,21 @@ pub(super) fn small_options() -> RocksOptions {
     }
 }
 
-/// Continues until the last key, or until `pace` breaks.
-pub(super) fn scan(db: &DB, position: &mut Position, pace: Pace<'_>) -> Result<(), rocksdb::Error> {
-    while scan_slice(db, position, pace)?.is_continue() {}
+/// Continues until the last key, or until `throttle` breaks.
+pub(super) fn scan(
+    db: &DB,
+    position: &mut Position,
+    throttle: Throttle<'_>,
+) -> Result<(), rocksdb::Error> {
+    while scan_slice(db, position, throttle)?.is_continue() {}
     Ok(())
 }
 
-/// Breaks after the last key, or if `pace` does.
+/// Breaks after the last key, or if `throttle` does.
 fn scan_slice(
     db: &DB,
     position: &mut Position,
-    pace: Pace<'_>,
+    throttle: Throttle<'_>,
 ) -> Result<ControlFlow<()>, rocksdb::Error> {
     let mut slice_bytes = 0;
     while let Some(name) = FAMILIES.get(position.family) {
@@ -106,7 +110,7 @@ fn scan_slice(
         while let Some((key, value)) = iterator.item() {
             key.clone_into(&mut position.key);
             slice_bytes += key.len() + value.len();
-            let flow = pace(key.len() + value.len());
+            let flow = throttle(key.len() + value.len());
             if flow.is_break() || slice_bytes >= SLICE_BYTES {
                 return Ok(flow);
             }

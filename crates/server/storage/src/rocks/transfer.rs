@@ -30,7 +30,7 @@ use super::rows::Rows;
 use super::{Flusher, RocksEngine, Shared};
 use crate::file_set::{Export, FileHead, FileSet, has_free_bytes};
 use crate::files::{FileError, names_in, remove_durably};
-use crate::read_back::Pace;
+use crate::read_back::Throttle;
 
 /// The prefix of the directories with links, within that of the engine.
 const OUTGOING: &str = "outgoing-";
@@ -89,9 +89,9 @@ fn link(source: Arc<Shared>, path: &Path, free_bytes_min: u64) -> Result<FileSet
     // The source is dropped last: if it was replaced meanwhile, it removes the directory above the links.
     let engines = [Arc::clone(&engine.shared), source];
     let position = Mutex::new(Position::default());
-    let check = move |pace: Pace<'_>| {
+    let check = move |throttle: Throttle<'_>| {
         let ([links, source], mut position) = (engines.each_ref(), position.lock());
-        let scanned = read_back::scan(&links.db, &mut position, pace);
+        let scanned = read_back::scan(&links.db, &mut position, throttle);
         scanned.map_err(|error| source.read_error("check the files", error))
     };
     let (view, path) = (engine.view(), path.to_path_buf());

@@ -8,14 +8,14 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::SnapshotFiles;
 use crate::encryption::SealedWriter;
-use crate::files::{DurableFile, FileError, PacedWriter};
+use crate::files::{DurableFile, FileError, SyncingWriter};
 
 /// Bytes that are compressed together. Two blocks are in memory.
 const BLOCK_SIZE: BlockSize = BlockSize::Max256KB;
 
 pub(super) struct CompressedFile {
     path: PathBuf,
-    encoder: FrameEncoder<PacedWriter<Box<dyn DurableFile>>>,
+    encoder: FrameEncoder<SyncingWriter<Box<dyn DurableFile>>>,
 }
 
 impl CompressedFile {
@@ -27,7 +27,7 @@ impl CompressedFile {
             Some(keys) => Box::new(SealedWriter::new(file, Arc::clone(keys))),
             None => file,
         };
-        let writer = PacedWriter::new(file, files.sync_bytes);
+        let writer = SyncingWriter::new(file, files.sync_bytes);
         let frame = FrameInfo::new().block_size(BLOCK_SIZE).block_mode(BlockMode::Linked);
         Ok(CompressedFile { path, encoder: FrameEncoder::with_frame_info(frame, writer) })
     }

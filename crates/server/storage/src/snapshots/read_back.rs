@@ -10,7 +10,7 @@ use state::engine::EngineBatch;
 use super::received::RECEIVED;
 use super::{SnapshotFiles, SnapshotName};
 use crate::files::FileError;
-use crate::read_back::{Damage, Pace, READ_BYTES, UncachedFile};
+use crate::read_back::{Damage, READ_BYTES, Throttle, UncachedFile};
 
 impl SnapshotFiles {
     /// Reads a snapshot from the disk. One that has been removed is not damaged.
@@ -20,9 +20,9 @@ impl SnapshotFiles {
     pub fn read_back(
         &self,
         name: SnapshotName,
-        pace: Pace<'_>,
+        throttle: Throttle<'_>,
     ) -> Result<Option<Damage>, FileError> {
-        match self.check(&self.path_of(name), pace) {
+        match self.check(&self.path_of(name), throttle) {
             Err(error) if self.list()?.contains(&name) => {
                 Damage::of(self.path_of(name), error).map(Some)
             }
@@ -43,7 +43,7 @@ impl SnapshotFiles {
         self.check(&path, &mut |_| ControlFlow::Continue(())).map_err(FileError::new("read", &path))
     }
 
-    fn check(&self, path: &Path, pace: Pace<'_>) -> io::Result<()> {
+    fn check(&self, path: &Path, throttle: Throttle<'_>) -> io::Result<()> {
         let mut content = self.content_of(Box::new(UncachedFile::open(path)?));
         let (mut reader, mut part) = (CheckpointReader::new(), vec![0; READ_BYTES]);
         loop {
@@ -52,7 +52,7 @@ impl SnapshotFiles {
                 return reader.finish(&mut unused).map(drop).map_err(io::Error::other);
             }
             reader.push(&part[..count], &mut unused).map_err(io::Error::other)?;
-            if pace(count).is_break() {
+            if throttle(count).is_break() {
                 return Ok(());
             }
         }

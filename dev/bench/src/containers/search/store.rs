@@ -217,7 +217,7 @@ impl<'a> Store<'a> {
     }
 
     /// Reads the first keys. If they need more memory than is free, it asks for fewer, as the manual
-    /// says. If the member has no room for its connection, it connects again.
+    /// says. If the member has no space for its connection, it connects again.
     async fn list(&self, readers: Readers, call: Call, served: &Cell<usize>) -> Result<()> {
         let address = self.target.addresses[self.through % self.target.addresses.len()];
         let mut limit =

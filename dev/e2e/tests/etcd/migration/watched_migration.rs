@@ -137,7 +137,7 @@ async fn watch(address: SocketAddr, start_revision: i64, last: i64) -> Vec<Chang
     };
     let (requests, receiver) = mpsc::channel(1);
     let create = RequestUnion::CreateRequest(create);
-    requests.try_send(pb::WatchRequest { request_union: Some(create) }).expect("room for one");
+    requests.try_send(pb::WatchRequest { request_union: Some(create) }).expect("space for one");
     let answers = client.watch(ReceiverStream::new(receiver)).await;
     let mut answers = answers.expect("the watch begins").into_inner();
     let mut seen: Vec<Change> = Vec::new();

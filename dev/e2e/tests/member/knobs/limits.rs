@@ -32,7 +32,7 @@ async fn an_address_has_a_limited_number_of_connections() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(testkit::PATIENCE, served).await.expect("there is room again");
+    tokio::time::timeout(testkit::PATIENCE, served).await.expect("there is space again");
 }
 
 async fn connect(member: &Member) -> Connection {
@@ -111,7 +111,7 @@ async fn watches_are_limited_on_a_stream_and_in_all() {
         .unwrap();
     assert!(responses.message().await.unwrap().unwrap().canceled);
     requests.send(create()).unwrap();
-    assert!(!responses.message().await.unwrap().unwrap().canceled, "one has made room");
+    assert!(!responses.message().await.unwrap().unwrap().canceled, "one has made space");
 }
 
 #[tokio::test]

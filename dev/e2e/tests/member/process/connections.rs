@@ -90,7 +90,7 @@ async fn connections_that_do_not_begin_keep_nobody_out() {
         get(&idle).await;
         let connect = |opening: &&[u8]| {
             let mut socket = TcpStream::connect(("127.0.0.1", client_port)).expect("connect");
-            // The member may have closed it already, to make room for the next ones.
+            // The member may have closed it already, to make space for the next ones.
             let _ = socket.write_all(opening);
             socket
         };

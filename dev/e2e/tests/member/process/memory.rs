@@ -66,6 +66,6 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
     kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
     let freed = Instant::now();
     while kv.put(put("after", &"x".repeat(VALUE_BYTES))).await.is_err() {
-        assert!(freed.elapsed() < PATIENCE, "there is no room");
+        assert!(freed.elapsed() < PATIENCE, "there is no space");
     }
 }

@@ -138,7 +138,7 @@ async fn root_reloads_the_configuration_by_request() {
     assert_eq!((status, answer), (200, expected));
     let mut kv = KvClient::new(member.channel().await);
     for value in ["1", "2", "3"] {
-        kv.put(put("a", value)).await.expect("there is room");
+        kv.put(put("a", value)).await.expect("there is space");
     }
     member.log_until("completed auto periodic compaction");
     let mut second = KvClient::new(member.channel().await);

@@ -12,7 +12,7 @@ pub(crate) fn spawn_emptied(cluster: &mut Cluster, number: u16) {
     cluster.spawn(number);
 }
 
-/// Empties a member that the budget has no room for.
+/// Empties a member whose repair would exceed the budget.
 pub(crate) fn exceed_budget(cluster: &mut Cluster, number: u16) {
     cluster.member(number).stop();
     spawn_emptied(cluster, number);

@@ -22,27 +22,31 @@ const INTERRUPTED_REQUEST: usize = 10;
 const FRAMES_BEFORE_STALL: usize = WATCHERS + 10;
 
 /// A relay sends this, and waits until the test drops it.
-type Hold = Sender<()>;
+type Stall = Sender<()>;
 
 /// Copies one direction of a connection.
-type Relay = fn(TcpStream, TcpStream, &Sender<Hold>);
+type Relay = fn(TcpStream, TcpStream, &Sender<Stall>);
 
-fn hold(holds: &Sender<Hold>) {
-    let (hold, released) = channel();
-    let _ = holds.send(hold);
+fn stall(stalls: &Sender<Stall>) {
+    let (stall, released) = channel();
+    let _ = stalls.send(stall);
     let _ = released.recv();
 }
 
-fn pass_on(mut from: TcpStream, mut to: TcpStream, _: &Sender<Hold>) {
+fn pass_on(mut from: TcpStream, mut to: TcpStream, _: &Sender<Stall>) {
     let _ = std::io::copy(&mut from, &mut to);
 }
 
-fn hold_requests_with_prefix(mut client: TcpStream, mut server: TcpStream, holds: &Sender<Hold>) {
+fn stall_requests_with_prefix(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    stalls: &Sender<Stall>,
+) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(length @ 1..) = client.read(&mut buffer) {
         let bytes = &buffer[..length];
         if bytes.windows(PREFIX.len()).any(|it| it == PREFIX.as_bytes()) {
-            hold(holds);
+            stall(stalls);
         }
 
         if server.write_all(bytes).is_err() {
@@ -51,8 +55,8 @@ fn hold_requests_with_prefix(mut client: TcpStream, mut server: TcpStream, holds
     }
 }
 
-/// Holds and then discards the later DATA frames of each HTTP/2 stream. Short calls still work.
-fn stall_streams(mut server: TcpStream, mut client: TcpStream, holds: &Sender<Hold>) {
+/// Stalls and then discards the later DATA frames of each HTTP/2 stream. Short calls still work.
+fn stall_streams(mut server: TcpStream, mut client: TcpStream, stalls: &Sender<Stall>) {
     let mut frames = BTreeMap::<Vec<u8>, usize>::new();
     let mut header = [0; 9];
 
@@ -68,7 +72,7 @@ fn stall_streams(mut server: TcpStream, mut client: TcpStream, holds: &Sender<Ho
         *count += usize::from(is_data);
 
         if is_data && *count > FRAMES_BEFORE_STALL {
-            hold(holds);
+            stall(stalls);
         } else if client.write_all(&[&header[..], &payload].concat()).is_err() {
             return;
         }
@@ -81,7 +85,7 @@ fn start(
     arguments: &str,
     requests: Relay,
     responses: Relay,
-) -> (Running, Receiver<Hold>) {
+) -> (Running, Receiver<Stall>) {
     let address = member.server.address;
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
 
@@ -90,7 +94,7 @@ fn start(
     command.env("ETCDCTL_ENDPOINTS", listener.local_addr().expect("an address").to_string());
     let bench = Running::start(&mut command, Follow::Stdout).expect("it starts");
 
-    let (sender, holds) = channel();
+    let (sender, stalls) = channel();
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let server = TcpStream::connect(address).expect("the member listens");
@@ -106,7 +110,7 @@ fn start(
         }
     });
 
-    (bench, holds)
+    (bench, stalls)
 }
 
 fn interrupt(bench: &Running) {
@@ -117,15 +121,15 @@ fn interrupt(bench: &Running) {
 #[test]
 fn it_opens_no_further_watchers_and_revokes_its_lease() {
     let member = Member::each().next().expect("MetaStore");
-    let (mut bench, requests) = start(&member, "kubernetes", hold_requests_with_prefix, pass_on);
+    let (mut bench, requests) = start(&member, "kubernetes", stall_requests_with_prefix, pass_on);
 
     let next_request = || requests.recv_timeout(PATIENCE).expect("a request");
     (1..INTERRUPTED_REQUEST).for_each(|_| drop(next_request()));
-    let held = next_request();
+    let stalled = next_request();
     assert!(member.run("lease list").starts_with("found 1 leases"));
 
     interrupt(&bench);
-    drop(held);
+    drop(stalled);
 
     let (counter, later_requests) = channel();
     std::thread::spawn(move || requests.iter().try_for_each(|_| counter.send(())));
@@ -141,11 +145,11 @@ fn assert_revokes_despite_a_stalled_stream(workload: &str) {
     let arguments = format!("{workload} --rate=100");
     let (mut bench, frames) = start(&member, &arguments, pass_on, stall_streams);
 
-    let held = frames.recv_timeout(PATIENCE).expect("a stream stalls");
+    let stalled = frames.recv_timeout(PATIENCE).expect("a stream stalls");
     assert!(member.run("lease list").starts_with("found 1 leases"));
 
     interrupt(&bench);
-    drop((held, frames));
+    drop((stalled, frames));
 
     assert_eq!(bench.wait().and_then(|status| status.code()), Some(5));
     assert_eq!(member.run("lease list"), "found 0 leases\n");

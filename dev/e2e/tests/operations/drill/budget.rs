@@ -1,6 +1,6 @@
 //! The operator's own count of repairs, which says when a member must return without a command.
 //!
-//! It counts each fault that may need a repair, so it never has more room than the cluster's budget. No drill lasts a day.
+//! It counts each fault that may need a repair, so it never allows more than the cluster's budget. No drill lasts a day.
 
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use testkit::finished::run_within;
 use testkit::programs::bare;
 
 use super::client::{DEFAULT, password};
-use super::run::{Drill, hold};
+use super::run::{Drill, let_fault_last};
 
 /// All that a command has printed. It is an error unless the exit code was 0.
 pub(super) type Output = Result<String, String>;
@@ -66,7 +66,7 @@ impl Drill {
                 self.journal.note(format!("$ {line} &"));
                 let output = std::thread::scope(|scope| {
                     let running = scope.spawn(|| output(&mut command, PATIENCE));
-                    hold(delay);
+                    let_fault_last(delay);
                     self.machines.crash(&[victim]);
                     running.join().expect("the command ends")
                 });

@@ -180,6 +180,6 @@ pub(super) fn within<T>(
 }
 
 /// Lets a fault last at least this long. It is not for waiting until something has happened.
-pub(super) fn hold(duration: Duration) {
+pub(super) fn let_fault_last(duration: Duration) {
     std::thread::sleep(duration);
 }

@@ -63,8 +63,8 @@ pub(super) async fn probe_voters(
     let status = session.member().call(pb::StatusRequest {}).await?;
     let setups = or_default(session.member().member_setups(None).await)?;
     for member in cluster.members.iter_mut().filter(|it| is_older(it)) {
-        let full_disk = has_full_disk(member.id, &alarms, &status).then_some(Fault::CannotStore);
-        member.fault = member.fault.or(full_disk);
+        let full = is_full(member.id, &alarms, &status).then_some(Fault::CannotStore);
+        member.fault = member.fault.or(full);
 
         let own = setups.iter().filter(|it| it.id == member.id);
         member.failed_tls_flags = own.flat_map(|it| it.failed_tls_flags.clone()).collect();
@@ -82,7 +82,7 @@ pub(super) async fn probe_voters(
 }
 
 /// The quota raises the same alarm, and that must not block the restarts that raise the quota.
-fn has_full_disk(id: u64, alarms: &[pb::AlarmMember], status: &pb::StatusResponse) -> bool {
+fn is_full(id: u64, alarms: &[pb::AlarmMember], status: &pb::StatusResponse) -> bool {
     let is_near_quota =
         status.db_size_quota > 0 && status.db_size_in_use >= status.db_size_quota / 4 * 3;
     !is_near_quota
@@ -126,12 +126,12 @@ fn alarms_are_read_unless_the_cluster_reports_who_is_alive() {
 }
 
 #[test]
-fn an_alarm_means_a_full_disk_unless_the_quota_explains_it() {
+fn an_alarm_means_a_full_member_unless_the_quota_explains_it() {
     let alarms = [pb::AlarmMember { member_id: 1, alarm: pb::AlarmType::Nospace.into() }];
     for (id, db_size_in_use, db_size_quota, expected) in
         [(1, 10, 100, true), (2, 10, 100, false), (1, 99, 100, false), (1, 99, -1, true)]
     {
         let status = pb::StatusResponse { db_size_in_use, db_size_quota, ..Default::default() };
-        assert_eq!(has_full_disk(id, &alarms, &status), expected, "{id}, {status:?}");
+        assert_eq!(is_full(id, &alarms, &status), expected, "{id}, {status:?}");
     }
 }

@@ -120,7 +120,7 @@ impl Entry<'_> {
 
     /// Whether the key is in a slot whose newest version is `record`.
     pub(in crate::index) fn ends_with(self, record: &Record) -> bool {
-        matches!(self, Entry::Slot { slot, .. } if slot.newest().holds(record))
+        matches!(self, Entry::Slot { slot, .. } if slot.newest().points_to(record))
     }
 
     pub(in crate::index) fn may_have_lease(self) -> bool {

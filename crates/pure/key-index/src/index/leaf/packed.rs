@@ -20,7 +20,7 @@ use crate::index::rows::{Details, Row};
 use crate::index::versions::{DroppedVersions, Versions, VersionsBuilder};
 use crate::types::Revision;
 
-const _: () = assert!(ROWS_MAX + 1 < 64, "one bit each, and room to shift past the last");
+const _: () = assert!(ROWS_MAX + 1 < 64, "one bit each, and space to shift past the last");
 
 /// A leaf and the reference counts of it and its rows.
 const LEAF_BYTES: usize = size_of::<PackedLeaf>() + 2 * size_of::<usize>();
@@ -163,7 +163,7 @@ impl PackedLeaf {
         self.replace(PackedLeaf::new(block, &kept, garbage_from), bytes);
     }
 
-    pub(super) fn has_room_for(&self, right: &PackedLeaf) -> bool {
+    pub(super) fn has_space_for(&self, right: &PackedLeaf) -> bool {
         self.block.unpacked_bytes() + right.block.unpacked_bytes() <= BLOCK_BYTES_FULL
     }
 

@@ -13,7 +13,7 @@ use crate::record::Record;
 /// Slots per leaf: with 60 a leaf fits 1,024 bytes, a size that allocators keep.
 const SLOTS_MAX: usize = 60;
 
-const _: () = assert!(SLOTS_MAX < 64, "one bit each, and room to shift past the last");
+const _: () = assert!(SLOTS_MAX < 64, "one bit each, and space to shift past the last");
 const _: () = assert!(size_of::<PlainLeaf>() <= 1024 - size_of::<usize>());
 
 /// Sorted slots.

@@ -51,9 +51,9 @@ fn an_alarm_that_is_lost_on_its_way_is_proposed_again() {
 #[test]
 fn a_full_log_raises_the_alarm_once() {
     let mut world = World::new().leads();
-    world.inbox.extend([ApplierInput::DiskFull, ApplierInput::DiskFull]);
+    world.inbox.extend([ApplierInput::MemberFull, ApplierInput::MemberFull]);
     world.turn();
-    world.inbox.push_back(ApplierInput::DiskFull);
+    world.inbox.push_back(ApplierInput::MemberFull);
     world.turn();
     assert_eq!(world.outputs.proposed.len(), 1);
     world.apply_own();
@@ -62,22 +62,22 @@ fn a_full_log_raises_the_alarm_once() {
 }
 
 #[test]
-fn room_on_the_disk_clears_its_alarm_but_not_that_of_the_quota() {
+fn a_member_with_space_clears_its_alarm_but_not_that_of_the_quota() {
     use state::command::{Alarm, RaiseLevel};
     for reaches_quota in [false, true] {
         let mut world = World::new().leads();
         world.apply(&[(1, Operation::RaiseLevel(RaiseLevel { level: 4 }))]);
-        world.inbox.push_back(ApplierInput::DiskFull);
+        world.inbox.push_back(ApplierInput::MemberFull);
         world.turn();
         world.apply_own();
-        world.inbox.extend([ApplierInput::DiskHasRoom, ApplierInput::DiskHasRoom]);
+        world.inbox.extend([ApplierInput::MemberHasSpace, ApplierInput::MemberHasSpace]);
         world.turn();
         assert_eq!(world.outputs.proposed.len(), 1);
         if reaches_quota {
             let member = world.applier.member.0;
             world.apply(&[(
                 2,
-                Operation::Alarm(Alarm { action: 1, member, alarm: 1, is_disk: false }),
+                Operation::Alarm(Alarm { action: 1, member, alarm: 1, is_member_full: false }),
             )]);
         }
         world.apply_own();

@@ -54,7 +54,7 @@ impl Consensus {
         match action {
             Action::StopVoting => {
                 // They would leave under the new id of the directory.
-                self.pipeline.held.clear();
+                self.pipeline.delayed.clear();
                 raft.msgs.clear();
                 raft.become_follower(raft.term, 0);
             }

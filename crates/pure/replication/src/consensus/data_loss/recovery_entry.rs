@@ -66,7 +66,8 @@ impl Consensus {
     /// A full disk may be unable to apply its own alarm, and full memory shows only in the alarm.
     /// A disk that hangs causes no lag if it keeps the whole cluster from committing.
     fn can_store(&self) -> bool {
-        let has_alarm = |tables: &Tables| tables.alarms.full_disks().contains(&self.config.member);
+        let has_alarm =
+            |tables: &Tables| tables.alarms.full_members().contains(&self.config.member);
         !self.disk_room.is_used_up()
             && !self.is_disk_hanging()
             && !self.tables.as_deref().is_some_and(has_alarm)

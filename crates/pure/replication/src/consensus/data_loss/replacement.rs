@@ -175,7 +175,7 @@ impl Consensus {
     pub(in crate::consensus) fn note_heartbeat_response(&mut self, from: MemberId) {
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0)
             && progress.pending_request_snapshot != raft::INVALID_INDEX
-            && self.repair.holds_back(from)
+            && self.repair.delays(from)
         {
             progress.pending_request_snapshot = raft::INVALID_INDEX;
             self.raw.report_snapshot(from.0, raft::SnapshotStatus::Failure);

@@ -72,11 +72,11 @@ impl Flow {
         let mut is_wanted = false;
         for (id, progress) in raft.prs().iter().filter(|(_, it)| it.next_idx == low) {
             let sent = self.of(raft, *id);
-            let has_room = match progress.state {
+            let has_space = match progress.state {
                 ProgressState::Probe => sent.probed != Some(low - 1),
                 _ => sent.fetched >= low || sent.fetched <= progress.matched + 1,
             };
-            if has_room || mutants::is(Mutant::ProbeRepeatsEntries) {
+            if has_space || mutants::is(Mutant::ProbeRepeatsEntries) {
                 sent.fetched = low;
                 is_wanted = true;
             }

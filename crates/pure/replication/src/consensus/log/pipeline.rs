@@ -40,7 +40,7 @@ pub(crate) struct Pipeline {
     pub(crate) truncated: u64,
     pub(crate) term: TermReady,
     /// Messages that are not sent yet, oldest first.
-    pub(crate) held: VecDeque<HeldMessages>,
+    pub(crate) delayed: VecDeque<DelayedMessages>,
     /// The commit index that is durable.
     pub(crate) durable_commit: u64,
     /// The last record of the log that is durable.
@@ -66,7 +66,7 @@ pub(crate) struct TermReady {
 
 /// Messages that are sent when a Ready is durable.
 #[derive(Debug)]
-pub(crate) struct HeldMessages {
+pub(crate) struct DelayedMessages {
     pub(crate) ready: u64,
     pub(crate) messages: Vec<Message>,
 }

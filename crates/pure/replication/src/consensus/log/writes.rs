@@ -6,7 +6,7 @@ use state::mutants::{self, Mutant};
 
 use crate::messages::ConsensusOutput;
 
-use super::pipeline::{HeldMessages, InFlight};
+use super::pipeline::{DelayedMessages, InFlight};
 use crate::consensus::{Consensus, Emit};
 
 impl Consensus {
@@ -59,7 +59,7 @@ impl Consensus {
         if write.ready >= self.pipeline.truncated || mutants::is(Mutant::TruncationForgotten) {
             self.raw.on_persist_ready(write.ready);
         }
-        for HeldMessages { ready, messages } in take(&mut self.pipeline.held) {
+        for DelayedMessages { ready, messages } in take(&mut self.pipeline.delayed) {
             self.send(ready, messages, emit);
         }
     }

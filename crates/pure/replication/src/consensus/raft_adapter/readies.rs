@@ -9,7 +9,7 @@ use crate::messages::{ConsensusOutput, EntryId, PeerLane};
 use crate::wal::{LogRecord, SnapshotMark, Writer};
 
 use super::wire::{self, Entry, EntryType, Message, MessageType};
-use crate::consensus::log::pipeline::{HeldMessages, TermReady};
+use crate::consensus::log::pipeline::{DelayedMessages, TermReady};
 use crate::consensus::requests::reads;
 use crate::consensus::{Consensus, Emit};
 
@@ -133,7 +133,7 @@ impl Consensus {
             return;
         }
         if ready > self.pipeline.durable {
-            self.pipeline.held.push_back(HeldMessages { ready, messages });
+            self.pipeline.delayed.push_back(DelayedMessages { ready, messages });
             return;
         }
         for mut message in messages {

@@ -205,11 +205,11 @@ impl Consensus {
         }
     }
 
-    /// Rejects the commands that the state would reject for full disks. Clients that retry would fill the log with them.
+    /// Rejects the commands that the state would reject for full members. Clients that retry would fill the log with them.
     pub(super) fn reject_new_data(&mut self, emit: Emit<'_>) {
         let Some(tables) = &self.tables else { return };
-        let has_full_disk = self.disk_room.is_used_up() || !tables.alarms.full_disks().is_empty();
-        if !has_full_disk || !tables.is_out_of_space() {
+        let is_any_full = self.disk_room.is_used_up() || !tables.alarms.full_members().is_empty();
+        if !is_any_full || !tables.is_out_of_space() {
             return;
         }
         let is_rejected = |proposal: &Proposal| {

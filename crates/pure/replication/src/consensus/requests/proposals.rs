@@ -71,9 +71,9 @@ impl Proposals {
         Proposals { bytes_max, ..Proposals::default() }
     }
 
-    /// Takes a command; returns whether there is room for it.
+    /// Takes a command; returns whether it fits.
     pub(crate) fn push(&mut self, request: RequestId, command: Bytes, origin: MemberId) -> bool {
-        if !self.has_room(self.bytes, &command) {
+        if !self.can_queue(self.bytes, &command) {
             return false;
         }
         self.bytes += command.len();
@@ -82,7 +82,7 @@ impl Proposals {
         true
     }
 
-    fn has_room(&self, queued_bytes: usize, command: &Bytes) -> bool {
+    fn can_queue(&self, queued_bytes: usize, command: &Bytes) -> bool {
         // An empty queue takes a command of any size.
         queued_bytes == 0
             || queued_bytes + command.len() <= self.bytes_max
@@ -109,7 +109,7 @@ impl Proposals {
         me: MemberId,
         term: u64,
     ) -> bool {
-        if !self.has_room(self.of_leader_bytes, &command) {
+        if !self.can_queue(self.of_leader_bytes, &command) {
             return false;
         }
 
@@ -167,14 +167,14 @@ impl Proposals {
         self.waiting.partition_point(|it| it.adds_data == Some(false))
     }
 
-    /// How many of the oldest commands of clients begin within `room_bytes` and within one batch.
-    fn count_within(&self, room_bytes: u64) -> usize {
-        let room_bytes = room_bytes.min(BATCH_BYTES_MAX as u64);
+    /// How many of the oldest commands of clients begin within `available_bytes` and one batch.
+    fn count_within(&self, available_bytes: u64) -> usize {
+        let available_bytes = available_bytes.min(BATCH_BYTES_MAX as u64);
         let mut bytes = 0;
         let begins_within = |proposal: &&Proposal| {
             let start = bytes;
             bytes += proposal.command.len() as u64;
-            start < room_bytes
+            start < available_bytes
         };
         self.waiting.iter().take_while(begins_within).count()
     }
@@ -255,7 +255,7 @@ enum ProposalRoute {
 }
 
 impl Consensus {
-    /// Makes one entry of the waiting commands if there is room for it; returns whether it did.
+    /// Makes one entry of the waiting commands if it fits; returns whether it did.
     pub(in crate::consensus) fn propose(&mut self, emit: Emit<'_>) -> bool {
         self.measure_commits();
         self.return_forwarded(emit);
@@ -320,7 +320,7 @@ impl Consensus {
         self.uncommitted.advance(self.clock.running_ms(), progress);
     }
 
-    /// How many commands of clients the disk and the quorum have room for.
+    /// How many commands of clients the disk and the quorum can take.
     fn admitted_commands(&mut self) -> usize {
         let for_disk =
             if self.disk_room.is_used_up() { self.proposals.defer_new_data() } else { usize::MAX };
@@ -328,7 +328,7 @@ impl Consensus {
             return for_disk;
         }
 
-        for_disk.min(self.proposals.count_within(self.uncommitted.room_bytes()))
+        for_disk.min(self.proposals.count_within(self.uncommitted.available_bytes()))
     }
 
     fn proposal_route(&self) -> ProposalRoute {

@@ -222,8 +222,8 @@ mod tests {
     #[test]
     fn contexts_are_unique_per_attempt_and_answered_once() {
         let mut reads = Reads::new(MemberId(1), 2, 10);
-        reads.push(ReadRound(7)).expect("room");
-        reads.push(ReadRound(8)).expect("room");
+        reads.push(ReadRound(7)).expect("space");
+        reads.push(ReadRound(8)).expect("space");
         let (first, second) = (reads.ask().expect("one"), reads.ask().expect("two"));
         assert_ne!(first, second);
         assert_eq!(reads.answered(&second), Some(ReadRound(8)));

@@ -73,7 +73,7 @@ impl Uncommitted {
     }
 
     /// The bytes up to the limit. The command that reaches it may have any size.
-    pub(crate) fn room_bytes(&self) -> u64 {
+    pub(crate) fn available_bytes(&self) -> u64 {
         self.limit_bytes.max(self.limit_bytes_min).saturating_sub(self.bytes)
     }
 
@@ -169,7 +169,7 @@ mod tests {
             self.uncommitted.advance(self.now_ms, self.log);
         }
 
-        /// Returns the room once `count` more entries are committed after `ms`.
+        /// Returns the available bytes once `count` more entries are committed after `ms`.
         fn commit(&mut self, ms: u64, count: u64) -> u64 {
             for _ in 0..ms {
                 self.uncommitted.advance(self.now_ms, self.log);
@@ -178,7 +178,7 @@ mod tests {
 
             self.log.committed += count;
             self.uncommitted.advance(self.now_ms, self.log);
-            self.uncommitted.room_bytes()
+            self.uncommitted.available_bytes()
         }
     }
 
@@ -189,7 +189,7 @@ mod tests {
         {
             let mut leader = Leader::new();
             leader.propose(1_000);
-            assert_eq!(leader.uncommitted.room_bytes(), 0);
+            assert_eq!(leader.uncommitted.available_bytes(), 0);
             assert_eq!(leader.commit(commit_ms, 1), limit_bytes, "{commit_ms} ms");
         }
     }
@@ -200,11 +200,11 @@ mod tests {
         leader.propose(1_000);
         leader.commit(1, 1);
 
-        let rooms = [500, 500, 500].map(|ms| {
+        let available = [500, 500, 500].map(|ms| {
             leader.propose(1);
             leader.commit(ms, 1)
         });
-        assert_eq!(rooms, [16_000, 16_000, LIMIT_BYTES_MIN]);
+        assert_eq!(available, [16_000, 16_000, LIMIT_BYTES_MIN]);
     }
 
     #[test]

@@ -304,7 +304,7 @@ pub(crate) fn raft_config(config: &Config, applied: u64) -> raft::Config {
         election_tick: config.election_ticks,
         heartbeat_tick: config.heartbeat_ticks,
         applied,
-        // Raft wants room for a whole message.
+        // Raft wants space for a whole message.
         max_size_per_msg: PEER_MESSAGE_BYTES_MAX.min(config.queues.uncommitted_bytes),
         max_inflight_msgs: PEER_APPENDS_IN_FLIGHT_MAX,
         check_quorum: true,

@@ -361,13 +361,13 @@ impl<V: Keyed> Leaf<V> {
     /// Adds entries above all keys. Returns those that do not fit.
     fn append(&mut self, mut entries: Leaf<V>) -> Leaf<V> {
         let fitting = entries.len().min(ENTRIES_MAX - self.len());
-        // Exactly, because most leaves become full and then need no spare room.
+        // Exactly, because most leaves become full and then need no spare space.
         self.entries.reserve_exact(fitting);
         self.entries.extend(entries.entries.drain(..fitting));
         entries
     }
 
-    /// Splits a full leaf to make room for `key`: in the middle, or at the end if the key comes last.
+    /// Splits a full leaf to make space for `key`: in the middle, or at the end if the key comes last.
     fn split(&mut self, key: &V::Key) -> Leaf<V> {
         let at = match self.find(key) {
             Err(at) if at == self.len() => at,

@@ -61,8 +61,8 @@ static BYTES: [[u32; 256]; 4] = {
     table
 };
 
-/// `a · b`, without branches: of every factor each fourth bit is taken at a time, which leaves room
-/// for the carries of a column's sum (at most 8).
+/// `a · b`, without branches: of every factor each fourth bit is taken at a time, which leaves
+/// space for the carries of a column's sum (at most 8).
 fn multiply(a: u32, b: u32) -> u32 {
     const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
     let parts = |value: u32| [0, 1, 2, 3].map(|k| u64::from(value) & (EVERY_FOURTH << k));

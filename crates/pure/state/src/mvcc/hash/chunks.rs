@@ -52,15 +52,15 @@ pub(super) struct Chunks {
 
 impl Chunks {
     pub(super) fn push(&mut self, change: ChangeSum) {
-        if !self.has_room(0) {
+        if !self.has_space(0) {
             self.open_with(Arc::new(Chunk::beginning_at(change.version)));
         }
-        Arc::make_mut(self.open.as_mut().expect("a chunk has room")).push(change);
+        Arc::make_mut(self.open.as_mut().expect("a chunk has space")).push(change);
     }
 
     /// Shares `chunk`, unless it fits into the last one: so chunks stay half full on average.
     pub(super) fn push_chunk(&mut self, chunk: &Arc<Chunk>) {
-        if self.has_room(chunk.used) {
+        if self.has_space(chunk.used) {
             chunk.changes().for_each(|change| self.push(change));
         } else {
             self.open_with(Arc::clone(chunk));
@@ -82,7 +82,7 @@ impl Chunks {
         self.closed.free(leaves)
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_space(&self, bytes: usize) -> bool {
         self.open.as_ref().is_some_and(|open| open.used + bytes + CHANGE_BYTES_MAX <= CHUNK_BYTES)
     }
 

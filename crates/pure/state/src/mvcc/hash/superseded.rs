@@ -45,7 +45,7 @@ impl SupersededList {
             self.push_chunk(Arc::new(chunk));
         }
 
-        let chunk = Arc::make_mut(self.open.as_mut().expect("a chunk has room"));
+        let chunk = Arc::make_mut(self.open.as_mut().expect("a chunk has space"));
         write_after(chunk.last, entry.by, |byte| chunk.bytes.push(byte));
         write_before(entry.by, entry.put, |byte| chunk.bytes.push(byte));
         chunk.last = entry.by;

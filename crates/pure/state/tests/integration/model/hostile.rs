@@ -126,7 +126,7 @@ impl Wild {
             _ => {
                 let (action, member) = (self.choice(), self.number().cast_unsigned());
                 let alarm = if action == 1 { 7 } else { self.choice() };
-                Operation::Alarm(Alarm { action, member, alarm, is_disk: false })
+                Operation::Alarm(Alarm { action, member, alarm, is_member_full: false })
             }
         }
     }

@@ -147,8 +147,10 @@ fn the_quota_ends_at_the_byte() {
 
 #[test]
 fn an_active_alarm_refuses_a_command_before_it_is_applied() {
-    let raise = |alarm| Operation::Alarm(Alarm { action: 1, member: 1, alarm, is_disk: false });
-    let clear = |alarm| Operation::Alarm(Alarm { action: 2, member: 1, alarm, is_disk: false });
+    let raise =
+        |alarm| Operation::Alarm(Alarm { action: 1, member: 1, alarm, is_member_full: false });
+    let clear =
+        |alarm| Operation::Alarm(Alarm { action: 2, member: 1, alarm, is_member_full: false });
     for mut harness in harnesses(u64::MAX) {
         harness.apply(Operation::Put(put("a", 0)));
         harness.apply(raise(1));

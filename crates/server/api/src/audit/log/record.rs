@@ -31,7 +31,7 @@ pub struct Action {
     further: BTreeMap<Access, FurtherKeys>,
 }
 
-/// Keys and ranges that a record has no room for: their number, and a range that contains all of them.
+/// Keys and ranges that a record has no space for: their number, and a range that contains all of them.
 #[derive(Clone, Debug)]
 struct FurtherKeys {
     count: usize,

@@ -45,7 +45,7 @@ impl ClusterApi {
             }
             let authorized = keyspace.authorize(caller, ClientList).await?;
             ClientOrder::try_from(request.order).map_err(|_| EtcdError::InvalidSortOption)?;
-            let _memory = caller.memory().hold(MEASUREMENT_BYTES)?;
+            let _memory = caller.memory().reserve(MEASUREMENT_BYTES)?;
             let (visible, threads) =
                 (self.client_store.visible(&authorized), &keyspace.shared.scans);
             let (searched, key) = (visible.clone(), request.key.clone());

@@ -109,7 +109,7 @@ fn recorded(tables: &Tables, now: ClusterTime) -> Vec<RepairFinding> {
         return vec![RepairFinding::note(what.to_owned(), "`upgrade status` shows who is missing")];
     }
     let mut found = Vec::new();
-    for (id, cause) in &tables.repairs.held {
+    for (id, cause) in &tables.repairs.over_budget {
         let (name, cause) =
             (member_name(tables, MemberId(*id)), Cause::of(Some(*cause)).unwrap_or_default());
         found.push(RepairFinding::problem(

@@ -32,7 +32,7 @@ const STEPS_PER_SAMPLE: u32 = 64;
 /// How often a stream that waits for the installation of a snapshot checks whether it has ended.
 const INSTALLATION_POLL: Duration = Duration::from_millis(100);
 
-/// A step leaves room for so many of its size, because many slices of history are read at once.
+/// A step leaves space for so many of its size, because many slices of history are read at once.
 const STEPS_PER_BUDGET: u64 = 64;
 /// About what a stream may send without a reservation.
 const STEP_BYTES_MIN: usize = 256;
@@ -220,7 +220,7 @@ impl WatchState {
         self.subscription.check_limits(is_host)?;
         let bytes = create.key.len() + create.range_end.len();
         let memory = self.caller.memory();
-        (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
+        (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.reserve(bytes as u64)).transpose()
     }
 
     fn check_fence(&self) -> Result<()> {
@@ -237,7 +237,7 @@ impl WatchState {
 
         let bytes_max = step_bytes_max(self.caller.memory());
         self.stream.set_bytes_max(bytes_max);
-        outbox.set_room(bytes_max);
+        outbox.set_limit(bytes_max);
 
         let done = self.stream.step(self.subscription.reader(), outbox);
         done.map_err(EtcdError::from)?;
@@ -246,7 +246,7 @@ impl WatchState {
             let threads = &self.api.shared.short_readers;
             self.read = Some(if read.is_slice() {
                 let memory = self.caller.memory().clone();
-                threads.start_paced(move |_| {
+                threads.start_with_permit(move |_| {
                     read.set_bytes_max(step_bytes_max(&memory));
                     read.run(&reader)
                 })
@@ -343,9 +343,9 @@ impl Drop for WatchState {
 }
 
 /// Steps shrink as the budget for streams fills. A revision that exceeds its step becomes a large
-/// response, which waits for room instead of ending the stream.
+/// response, which waits for space instead of ending the stream.
 fn step_bytes_max(memory: &MemoryBudget) -> usize {
-    let bytes = usize::try_from(memory.unread().streams.room() / STEPS_PER_BUDGET);
+    let bytes = usize::try_from(memory.unread().streams.available() / STEPS_PER_BUDGET);
     bytes.unwrap_or(usize::MAX).clamp(STEP_BYTES_MIN, CATCH_UP_BYTES_MAX)
 }
 

@@ -16,7 +16,7 @@ use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcom
 use state::{KeyRange, Revision};
 use telemetry::metrics::METRICS;
 
-use super::list_pace::{ListCost, has_scan};
+use super::list_throttle::{ListCost, has_scan};
 use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use crate::caller::RequestNotes;
 use crate::{Caller, EtcdError, KeyspaceApi, List, PartialReply, Reply, Result, mismatched};
@@ -234,7 +234,7 @@ impl KeyspaceApi {
     ) -> Result<PartialReply<TxnOutcome>> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
-        let _memory = caller.memory().hold(validate::txn_memory_bytes(&request) as u64)?;
+        let _memory = caller.memory().reserve(validate::txn_memory_bytes(&request) as u64)?;
         let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
         self.check_quota(caller, validate::txn_cost(&request), operation).await?;
         let txn = validate::txn(request, ops_max).inspect_err(|error| {
@@ -272,7 +272,7 @@ impl KeyspaceApi {
         count(&outcome);
         timer.succeeded();
         let cost = ListCost::of_txn(&outcome, has_scan);
-        if cost.is_paced()
+        if cost.is_throttled()
             && let Ok(principal) = self.identify_now(caller)
         {
             // It was executed, so the client gets the answer even if there is no memory for a pause.

@@ -32,7 +32,7 @@ impl KeyspaceApi {
     ) -> Result<Reply<GrantedLease>> {
         let operation = || Ok(Operation::LeaseGrant(LeaseGrant::default()));
         self.check_quota(caller, LEASE_OVERHEAD_BYTES, operation).await?;
-        if !self.has_room_for_lease() {
+        if !self.has_space_for_lease() {
             METRICS.refused("leases");
             return Err(EtcdError::TooManyLeases);
         }
@@ -49,14 +49,14 @@ impl KeyspaceApi {
         Ok(Reply { header, outcome: GrantedLease { id, ttl_s } })
     }
 
-    fn has_room_for_lease(&self) -> bool {
+    fn has_space_for_lease(&self) -> bool {
         let all = self.store.inspect_cluster(|cluster| cluster.leases + cluster.tenant_leases);
         let free = self.config().limits.leases.saturating_sub(all);
         let own = self.store.inspect(|published| published.leases);
         free > 0
             && self
                 .setting(|it| it.leases_max)
-                .is_none_or(|own_max| TenantAccount::has_room(own, own_max, free))
+                .is_none_or(|own_max| TenantAccount::has_space(own, own_max, free))
     }
 
     /// Ends a lease and deletes its keys.

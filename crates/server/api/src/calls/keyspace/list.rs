@@ -14,7 +14,7 @@ use state::gaps::{KeyValues as _, wire_bytes};
 use state::mvcc::range::{Collected, RangeChunk, RangeCursor, in_key_order};
 use state::outcome::RangeOutcome;
 
-use super::list_pace::{ListCost, ListPace};
+use super::list_throttle::{ListCost, ListThrottle};
 use super::pieces::PIECE_BYTES;
 use super::response_values::fill;
 use crate::access::authorize::Authorized;
@@ -29,11 +29,11 @@ pub struct List {
     /// `None` while a step runs, and after a step that was abandoned.
     source: Option<Held<Source>>,
     threads: Pool,
-    pace: Option<ListPace>,
+    throttle: Option<ListThrottle>,
     /// Pays for reading the values. `None` if the list reads none from the disk.
     values_memory: Option<MemoryBudget>,
     /// The last key so far, which [`List::next`] keeps for the last chunk.
-    held_back: Option<Bytes>,
+    last_kv: Option<Bytes>,
 }
 
 /// Where the keys come from.
@@ -59,7 +59,7 @@ impl KeyspaceApi {
         let (mut totals, mut unread) = self.read(caller, request).await?;
         let keys_bytes = unread.charge_keys(caller.memory(), totals.kvs.len())?;
         let values_bytes = totals.kvs.iter().map(Bytes::len).sum::<usize>().min(WHOLE_LIST_BYTES);
-        let memory = caller.memory().hold_large(values_bytes as u64, keys_bytes).await?;
+        let memory = caller.memory().reserve_large(values_bytes as u64, keys_bytes).await?;
 
         let kvs = std::mem::take(&mut totals.kvs).into_iter();
         let source = Source::Sorted { kvs, totals, view: unread.view, _memory: memory };
@@ -73,7 +73,7 @@ impl KeyspaceApi {
     ) -> Result<List> {
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
         let list = self.list_from(caller, Some(cursor.held_revision()), Source::Cursor(cursor));
-        Ok(List { pace: self.list_pace(caller, request.principal()), ..list })
+        Ok(List { throttle: self.list_throttle(caller, request.principal()), ..list })
     }
 
     fn list_from(&self, caller: &Caller, held: Option<Revision>, source: Source) -> List {
@@ -82,8 +82,8 @@ impl KeyspaceApi {
             values_memory: source.values().map(|_| caller.memory().clone()),
             source: Some(self.store.keep_response(held, source)),
             threads: self.shared.readers.clone(),
-            pace: None,
-            held_back: None,
+            throttle: None,
+            last_kv: None,
         }
     }
 }
@@ -101,15 +101,15 @@ impl List {
     /// The storage failed, no memory has become free for the values, or the member has ended the
     /// list to free its data.
     pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk> {
-        let mut room = None;
+        let mut reservation = None;
         if let Some(memory) = &self.values_memory {
-            room = Some(memory.hold_copy(STEP_BYTES).await?);
+            reservation = Some(memory.reserve_copy(STEP_BYTES).await?);
         }
 
         let Collected { outcome: mut chunk, view } = self.next_keys(bytes_max).await?;
-        chunk.kvs.splice(..0, self.held_back.take());
+        chunk.kvs.splice(..0, self.last_kv.take());
         if chunk.end.is_none() {
-            self.held_back = chunk.kvs.pop();
+            self.last_kv = chunk.kvs.pop();
         }
 
         let (Some(view), Some(memory)) = (view, &self.values_memory) else { return Ok(chunk) };
@@ -117,13 +117,13 @@ impl List {
         let bytes = chunk.kvs.unread_size().memory_bytes();
         if bytes > STEP_BYTES {
             // Two lists must not wait for each other.
-            drop(room);
-            room = Some(memory.hold_copy(bytes).await?);
+            drop(reservation);
+            reservation = Some(memory.reserve_copy(bytes).await?);
         }
 
         fill(&self.threads, view, &mut chunk.kvs).await?;
         self.source = source;
-        drop(room);
+        drop(reservation);
         Ok(chunk)
     }
 
@@ -133,8 +133,8 @@ impl List {
         let chunk =
             self.step(&source, Source::has_short_steps, move |it| it.next(bytes_max)).await?;
 
-        if let Some(pace) = &self.pace {
-            pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
+        if let Some(throttle) = &self.throttle {
+            throttle.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
         }
 
         let view = source.with(|it| it.values())?;
@@ -231,9 +231,9 @@ mod tests {
             header: Header::default(),
             source: Some(Holds::default().keep(hold, Source::Cursor(cursor))),
             threads: Pool::new("reader", threads).expect("threads"),
-            pace: None,
+            throttle: None,
             values_memory: Some(MemoryBudget::default()),
-            held_back: None,
+            last_kv: None,
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
         drop(of_others);
         let mut of_sorted_lists = memory.admission().lists.empty();
         of_sorted_lists.force(1 << 40);
-        assert_eq!(list.next(usize::MAX).await.expect("there is room").kvs.len(), 10);
+        assert_eq!(list.next(usize::MAX).await.expect("there is space").kvs.len(), 10);
     }
 
     #[tokio::test]

@@ -18,19 +18,19 @@ use crate::{Caller, KeyspaceApi, Result, WHOLE_LIST_BYTES};
 const LIST_KEY_BYTES: u64 = 128;
 
 /// Lists of up to so many bytes cost little more than a get, and never pause.
-const UNPACED_LIST_BYTES: u64 = 16 << 10;
+const UNTHROTTLED_LIST_BYTES: u64 = 16 << 10;
 
 /// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.
-const UNPACED_SCAN_KEYS: u64 = 10_000;
+const UNTHROTTLED_SCAN_KEYS: u64 = 10_000;
 
-/// The pace of one user.
-pub(crate) struct ListPace {
+/// Limits the rate at which one user reads lists.
+pub(crate) struct ListThrottle {
     /// `None` for a tenant, which is the client of `memory`.
     user: Option<String>,
     bytes_per_second: NonZeroU64,
     memory: MemoryBudget,
     /// Whether a list takes memory during a pause: the engine does not keep all values in memory anyway.
-    holds_values: bool,
+    reserves_values: bool,
 }
 
 /// What was read for an answer.
@@ -44,7 +44,11 @@ pub(crate) struct ListCost {
 
 impl KeyspaceApi {
     /// `None` if the lists of this principal never pause.
-    pub(crate) fn list_pace(&self, caller: &Caller, principal: &Principal) -> Option<ListPace> {
+    pub(crate) fn list_throttle(
+        &self,
+        caller: &Caller,
+        principal: &Principal,
+    ) -> Option<ListThrottle> {
         let (user, rate) = match principal {
             _ if self.tenancy.is_some() => (None, self.config().limits.tenant_list_rate),
             Principal::Client(Some(user)) => {
@@ -52,11 +56,11 @@ impl KeyspaceApi {
             }
             _ => return None,
         };
-        Some(ListPace {
+        Some(ListThrottle {
             bytes_per_second: rate?,
             user,
             memory: caller.memory().clone(),
-            holds_values: !self.store.keeps_values_resident(),
+            reserves_values: !self.store.keeps_values_resident(),
         })
     }
 
@@ -67,20 +71,20 @@ impl KeyspaceApi {
         principal: &Principal,
         cost: ListCost,
     ) -> Result<()> {
-        match cost.is_paced().then(|| self.list_pace(caller, principal)).flatten() {
-            Some(pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
+        match cost.is_throttled().then(|| self.list_throttle(caller, principal)).flatten() {
+            Some(throttle) => Box::pin(async move { throttle.pause_after(cost).await }).await,
             None => Ok(()),
         }
     }
 }
 
-impl ListPace {
+impl ListThrottle {
     /// Pauses if the user has read too much while another one was active.
     ///
     /// # Errors
     /// There is no memory to keep the answer during the pause.
     pub(crate) async fn pause_after(&self, cost: ListCost) -> Result<()> {
-        if cost.charged_bytes() <= UNPACED_LIST_BYTES {
+        if cost.charged_bytes() <= UNTHROTTLED_LIST_BYTES {
             return Ok(());
         }
         let clients = &self.memory.admission().clients;
@@ -95,7 +99,8 @@ impl ListPace {
         if !pause.is_zero() {
             // Further values are not read yet.
             let bytes = cost.bytes.min(WHOLE_LIST_BYTES as u64);
-            let _held = self.holds_values.then(|| self.memory.hold_stream(bytes)).transpose()?;
+            let _reservation =
+                self.reserves_values.then(|| self.memory.reserve_stream(bytes)).transpose()?;
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -111,7 +116,7 @@ impl ListCost {
     pub(crate) fn of_range(range: &RangeOutcome, is_scan: bool) -> ListCost {
         let cost = ListCost::of_kvs(&range.kvs);
         let scanned = if is_scan { range.count.unsigned_abs() } else { 0 };
-        ListCost { keys: cost.keys.max(scanned.saturating_sub(UNPACED_SCAN_KEYS)), ..cost }
+        ListCost { keys: cost.keys.max(scanned.saturating_sub(UNTHROTTLED_SCAN_KEYS)), ..cost }
     }
 
     /// The sum of all reads, on all levels. If it [`has_scan`], all of them count as scans.
@@ -127,8 +132,8 @@ impl ListCost {
     }
 
     /// Whether an answer of this cost can pause. A single key never pauses.
-    pub(crate) fn is_paced(self) -> bool {
-        self.keys > 1 && self.charged_bytes() > UNPACED_LIST_BYTES
+    pub(crate) fn is_throttled(self) -> bool {
+        self.keys > 1 && self.charged_bytes() > UNTHROTTLED_LIST_BYTES
     }
 
     fn charged_bytes(self) -> u64 {
@@ -158,8 +163,12 @@ mod tests {
         admission.streams.set_max(400_000);
         let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
         admission.clients.list_pause("bob", 0, bytes_per_second);
-        let list =
-            ListPace { user: Some("ada".to_owned()), bytes_per_second, memory, holds_values: true };
+        let list = ListThrottle {
+            user: Some("ada".to_owned()),
+            bytes_per_second,
+            memory,
+            reserves_values: true,
+        };
         let begun = tokio::time::Instant::now();
         let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
         assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));
@@ -173,9 +182,9 @@ mod tests {
         let read = |count| {
             TxnResponse::Range(RangeOutcome { count, kvs: vec!["a".into()], ..Default::default() })
         };
-        let is_paced = |responses| ListCost::of_txn(&txn(responses), true).is_paced();
-        assert!(!is_paced(vec![read(1), read(1000)]), "the queue of a lock");
-        assert!(is_paced((0..1000).map(|_| read(1)).collect()), "a batch");
-        assert!(is_paced(vec![TxnResponse::Txn(txn(vec![read(100_000)]))]));
+        let is_throttled = |responses| ListCost::of_txn(&txn(responses), true).is_throttled();
+        assert!(!is_throttled(vec![read(1), read(1000)]), "the queue of a lock");
+        assert!(is_throttled((0..1000).map(|_| read(1)).collect()), "a batch");
+        assert!(is_throttled(vec![TxnResponse::Txn(txn(vec![read(100_000)]))]));
     }
 }

@@ -54,7 +54,7 @@ impl KeyspaceApi {
 
         let request_bytes = request.encoded_len();
         let AlarmRequest { action, member_id: member, alarm } = request;
-        let alarm = Operation::Alarm(Alarm { action, member, alarm, is_disk: false });
+        let alarm = Operation::Alarm(Alarm { action, member, alarm, is_member_full: false });
         let Reply { header, outcome } = self.propose(caller, alarm, request_bytes).await?;
         let Outcome::Alarm(mut outcome) = outcome else { mismatched(&outcome) };
         if self.tenancy.is_some() && action == AlarmAction::Get as i32 {

@@ -89,7 +89,7 @@ impl AuthorizedWatch {
     pub async fn take_messages(&self, outbox: &mut Outbox) -> Result<Vec<Bytes>> {
         let mut responses = outbox.take();
         if let Some(large) = responses.large.take() {
-            let mut memory = self.state.lock().caller.memory().hold(0)?;
+            let mut memory = self.state.lock().caller.memory().reserve(0)?;
             let mut pieces = self.pieces(large).await?;
             let mut joined = responses.framed.to_vec();
             while let Some(piece) = pieces.try_next().await? {

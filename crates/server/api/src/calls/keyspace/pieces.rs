@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use admission::holds::Held;
-use admission::{Pool, Reservation, hold};
+use admission::{Pool, Reservation, with_reservation};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, try_unfold};
@@ -78,7 +78,7 @@ impl KeyspaceApi {
         let rest = self.store.keep_response(None, (message, unread.view.take()));
 
         Box::pin(async move {
-            let window = caller.memory().hold_large(bytes, keys_bytes?).await.map(Window::new);
+            let window = caller.memory().reserve_large(bytes, keys_bytes?).await.map(Window::new);
             let window = window.map_err(|error| unread.failure(error))?;
 
             let reads =
@@ -112,7 +112,8 @@ impl KeyspaceApi {
             size.events_count * size.event_bytes_max,
             PIECE_BYTES.max(size.event_bytes_max),
         );
-        let window = memory.hold_large(bytes + size.held_bytes as u64, 0).await.map(Window::new);
+        let window =
+            memory.reserve_large(bytes + size.memory_bytes as u64, 0).await.map(Window::new);
         // After this error, clients create their watchers again.
         let window = window.map_err(|_| EtcdError::Timeout)?;
 
@@ -123,15 +124,15 @@ impl KeyspaceApi {
         let pieces = try_unfold((window, rest, threads), |(window, rest, threads)| async move {
             let place = window.place().await;
             let piece = step(&threads, &rest, |rest| rest.next_piece(PIECE_BYTES)).await?;
-            Ok(piece.map(|piece| (hold(piece.into(), place), (window, rest, threads))))
+            Ok(piece.map(|piece| (with_reservation(piece.into(), place), (window, rest, threads))))
         });
         Ok(pieces.boxed())
     }
 }
 
-/// Values that lie together on the disk are read faster together, so a piece grows with the room.
+/// Values that lie together on the disk are read faster together, so a piece grows with its budget.
 fn read_piece_bytes(memory: &MemoryBudget) -> usize {
-    let bytes = usize::try_from(memory.unread().lists.room() / PIECES_PER_BUDGET);
+    let bytes = usize::try_from(memory.unread().lists.available() / PIECES_PER_BUDGET);
     bytes.unwrap_or(usize::MAX).clamp(PIECE_BYTES, WHOLE_LIST_BYTES)
 }
 
@@ -142,14 +143,14 @@ async fn read_piece(
     rest: Held<(LargeMessage, Option<Arc<dyn EngineView>>)>,
     threads: Option<Pool>,
 ) -> Result<Bytes> {
-    let Some(threads) = threads else { return Ok(hold(piece.encode().into(), place)) };
+    let Some(threads) = threads else { return Ok(with_reservation(piece.encode().into(), place)) };
 
     let read = move |_| {
         // Taken only now, so that queued work keeps no view after the hold has ended.
         if let Some(view) = rest.with(|(_, view)| view.clone())? {
             piece.read_from(&*view)?;
         }
-        Ok(hold(piece.encode().into(), place))
+        Ok(with_reservation(piece.encode().into(), place))
     };
     threads.run_boxed(read).await?
 }

@@ -32,7 +32,7 @@ use telemetry::slow;
 use telemetry::stages::RequestTimes;
 
 use super::list::List;
-use super::list_pace::ListCost;
+use super::list_throttle::ListCost;
 use super::response_values::{Unread, WHOLE_LIST_BYTES};
 use crate::access::authorize::Authorized;
 use crate::limits::memory_budget::KeysMemory;
@@ -154,11 +154,11 @@ impl KeyspaceApi {
     }
 
     /// Runs a read on another thread, and charges the keys that it finds to the caller. Reads of
-    /// many keys are paced. For a single key, waiting would add too much CPU time.
+    /// many keys wait for a permit. For a single key, waiting would add too much CPU time.
     pub(super) fn read_on_thread<T: Send + 'static>(
         &self,
         caller: &Caller,
-        is_paced: bool,
+        needs_permit: bool,
         read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError> + Send + 'static,
     ) -> BoxFuture<'_, Result<(T, Option<KeysMemory>)>> {
         let mut memory = caller.memory().for_keys();
@@ -171,7 +171,8 @@ impl KeyspaceApi {
         };
 
         Box::pin(async move {
-            let _permit = if is_paced { Some(self.shared.readers.pace().await) } else { None };
+            let _permit =
+                if needs_permit { Some(self.shared.readers.permit().await) } else { None };
             self.shared.readers.run(read).await?
         })
     }

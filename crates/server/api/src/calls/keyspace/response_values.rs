@@ -25,7 +25,7 @@ const INLINE_VALUES_MAX: usize = 8;
 const SPLIT_VALUES_MIN: usize = 32;
 
 /// Values up to this size need not wait for others: each request is charged as much anyway.
-const UNPACED_BYTES_MAX: u64 = 4 << 10;
+const WITHOUT_PERMIT_BYTES_MAX: u64 = 4 << 10;
 
 /// A reply that has gaps instead of its values if it is large.
 pub struct PartialReply<T> {
@@ -112,11 +112,11 @@ impl KeyspaceApi {
         }
 
         let threads = &self.shared.readers;
-        let mut _room = None;
-        if size.wire_bytes > UNPACED_BYTES_MAX {
-            let permit = threads.pace().await;
-            let Ok(memory) = caller.memory().hold(size.memory_bytes()) else { return Ok(()) };
-            _room = Some((permit, memory));
+        let mut _reserved = None;
+        if size.wire_bytes > WITHOUT_PERMIT_BYTES_MAX {
+            let permit = threads.permit().await;
+            let Ok(memory) = caller.memory().reserve(size.memory_bytes()) else { return Ok(()) };
+            _reserved = Some((permit, memory));
         }
 
         unread.view = None;
@@ -144,7 +144,7 @@ impl KeyspaceApi {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let _memory =
-                caller.memory().hold_large(outcome.unread_size().memory_bytes(), 0).await?;
+                caller.memory().reserve_large(outcome.unread_size().memory_bytes(), 0).await?;
             fill(&self.shared.readers, view, outcome).await
         })
     }

@@ -158,7 +158,7 @@ fn operations(txn: &command::Txn) -> usize {
     list(&txn.success).max(list(&txn.failure))
 }
 
-/// Each level may be as wide as its parent has left room for, and inherits the rest.
+/// Each level may be as wide as its parent has left space for, and inherits the rest.
 fn nested_txn(request: pb::TxnRequest, ops_max: usize, depth_max: usize) -> Result<command::Txn> {
     let width = request.compare.len().max(request.success.len()).max(request.failure.len());
     let Some(ops_left) = ops_max.checked_sub(width) else { return Err(EtcdError::TooManyOps) };
@@ -212,12 +212,12 @@ fn compare(compare: pb::Compare) -> Result<command::Compare> {
     })
 }
 
-/// Bytes for which a put needs room in the quota.
+/// Bytes for which a put needs space in the quota.
 pub fn put_cost(request: &pb::PutRequest) -> u64 {
     PUT_OVERHEAD_BYTES + request.key.len() as u64 + request.value.len() as u64
 }
 
-/// Bytes for which a transaction needs room: those of its larger list.
+/// Bytes for which a transaction needs space: those of its larger list.
 pub fn txn_cost(request: &pb::TxnRequest) -> u64 {
     let sum = |ops: &[pb::RequestOp]| -> u64 {
         ops.iter()

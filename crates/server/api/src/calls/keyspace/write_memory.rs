@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use state::apply_memory;
 use state::command::Operation;
-use state::memory_room::MemoryRoom;
+use state::memory_planner::MemoryStatus;
 use state::outcome::{AlarmMember, AlarmType};
 use tokio::time::{Instant, sleep};
 
@@ -33,12 +33,12 @@ impl KeyspaceApi {
                 // Clients list the alarms after this error. A member without a vote raises none.
                 let has_alarm =
                     self.store.inspect_cluster(|it| it.tables.alarms.iter().any(is_no_space));
-                match self.shared.admission.room_for_data() {
-                    MemoryRoom::Enough => return Ok(()),
-                    MemoryRoom::Full if has_alarm || self.store.is_standby() => {
+                match self.shared.admission.memory_for_data() {
+                    MemoryStatus::Enough => return Ok(()),
+                    MemoryStatus::Full if has_alarm || self.store.is_standby() => {
                         return Err(EtcdError::NoSpace);
                     }
-                    MemoryRoom::Full | MemoryRoom::Scarce if Instant::now() < deadline => {}
+                    MemoryStatus::Full | MemoryStatus::Scarce if Instant::now() < deadline => {}
                     _ => return Err(no_memory()),
                 }
                 sleep(WAIT_POLL).await;
@@ -48,14 +48,14 @@ impl KeyspaceApi {
 
     /// Whether the member rejects new data, and that will not pass by itself.
     pub fn lacks_memory(&self) -> bool {
-        matches!(self.shared.admission.memory_room(), MemoryRoom::Full | MemoryRoom::Stuck)
+        matches!(self.shared.admission.memory_status(), MemoryStatus::Full | MemoryStatus::Stuck)
     }
 
-    /// Deletions of single keys add up too, but the reserve has room for them until the next
+    /// Deletions of single keys add up too, but the reserve has space for them until the next
     /// sample.
     pub(crate) fn needs_apply_memory(&self, operation: &Operation) -> bool {
         apply_memory::may_be_large(operation)
-            || self.shared.admission.room_for_data() != MemoryRoom::Enough
+            || self.shared.admission.memory_for_data() != MemoryStatus::Enough
                 && apply_memory::may_delete(operation)
     }
 

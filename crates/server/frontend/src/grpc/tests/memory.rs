@@ -10,7 +10,7 @@ use http_body_util::BodyExt as _;
 use metastore_proto::calls::Method;
 use prost::Message;
 use state::apply_memory::Prices;
-use state::memory_room::{ApplyRoom, MemoryRoom};
+use state::memory_planner::{ApplyLimits, MemoryStatus};
 
 use super::*;
 use crate::grpc::body::{GrpcBody, PREFIX_BYTES, frame};
@@ -88,8 +88,8 @@ async fn read_across_a_compaction<M: Message + Default>(
     mut body: GrpcBody,
 ) -> M {
     let mut framed = next_piece(&mut body).await;
-    let held = memory.admission().traffic_bytes();
-    assert!((1..4 * PIECE_BYTES as u64).contains(&held), "{held} bytes");
+    let reserved = memory.admission().traffic_bytes();
+    assert!((1..4 * PIECE_BYTES as u64).contains(&reserved), "{reserved} bytes");
 
     let mut kv = KvClient::new(member.channel().await);
     kv.delete_range(delete_all()).await.expect("delete");
@@ -202,7 +202,7 @@ async fn a_watcher_gets_its_event_although_the_budget_for_streams_is_full() {
 #[tokio::test]
 async fn only_a_large_answer_needs_memory_and_a_change_is_not_reported_as_refused() {
     let memory = MemoryBudget::default();
-    memory.admission().set_memory(0, MemoryRoom::Enough);
+    memory.admission().set_memory(0, MemoryStatus::Enough);
     memory.admission().lists.set_max(0);
     let page = request_op::Request::RequestRange(pb::RangeRequest { limit: 5, ..get("k", "l") });
     let all = request_op::Request::RequestRange(get("k", "l"));
@@ -252,16 +252,16 @@ async fn a_small_command_that_would_exceed_the_memory_stays_out_of_the_log() {
             kv.txn(txn(puts.collect())).await.expect("written");
         }
 
-        let set_room = |free_bytes| {
+        let set_free = |free_bytes| {
             let prices = Prices::of(member.handle.reader().keeps_values_resident());
-            let room = ApplyRoom { free_bytes, leased_bytes: 0, overdraft_bytes: 0, prices };
+            let limits = ApplyLimits { free_bytes, leased_bytes: 0, overdraft_bytes: 0, prices };
             // The second sample contains all commands so far.
-            (0..2).for_each(|_| member.handle.admission().applying.set_room(room));
+            (0..2).for_each(|_| member.handle.admission().applying.set_limits(limits));
         };
 
         for (request, ending) in [(&copy_all, "than is free"), (&delete, " keys would fit")] {
             let revision = member.handle.reader().revision();
-            set_room(100 << 10);
+            set_free(100 << 10);
             let refused = kv.txn(request.clone()).await.expect_err("it does not fit");
             let (code, text) = EtcdError::TooLargeForMemory.row();
             let message = refused.message();
@@ -269,7 +269,7 @@ async fn a_small_command_that_would_exceed_the_memory_stays_out_of_the_log() {
             assert_eq!(refused.code(), code);
             assert_eq!(member.handle.reader().revision(), revision);
 
-            set_room(u64::MAX);
+            set_free(u64::MAX);
             kv.txn(request.clone()).await.expect("it fits");
         }
     }
@@ -281,7 +281,7 @@ async fn a_deletion_is_served_while_large_commands_fill_their_budget() {
     let mut kv = KvClient::new(member.channel().await);
     kv.put(put("a", "1")).await.expect("put");
     let _waiting = member.handle.admission().commands.take(1 << 30).expect("nothing waits");
-    let rejected = kv.put(put("b", vec![b'x'; LARGE_BYTES])).await.expect_err("there is no room");
+    let rejected = kv.put(put("b", vec![b'x'; LARGE_BYTES])).await.expect_err("there is no memory");
     assert_eq!((rejected.code(), rejected.message()), EtcdError::TooManyRequests.row());
     let delete = pb::DeleteRangeRequest { key: "a".into(), ..Default::default() };
     assert_eq!(kv.delete_range(delete).await.expect("deleted").into_inner().deleted, 1);

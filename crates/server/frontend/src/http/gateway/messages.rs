@@ -236,7 +236,7 @@ async fn the_requests_of_a_stream_do_not_add_up() {
     let memory = api::limits::memory_budget::MemoryBudget::default();
     let route = super::routes::find("/v3/lease/keepalive").expect("a path");
     let body = Body::from(r#"{"ID":"7"}"#.repeat(1000));
-    let mut requests = Requests::new(route, body, 1 << 20, memory.take().expect("room"));
+    let mut requests = Requests::new(route, body, 1 << 20, memory.take().expect("space"));
     let (idle_bytes, mut count) = (memory.admission().requests.taken(), 0);
     while let Some(request) = requests.frame().await {
         request.expect("a request");

@@ -135,10 +135,10 @@ async fn an_answer_counts_as_memory_until_it_was_read() {
     drop(found);
     assert_eq!(memory.admission().streams.taken(), 0);
 
-    memory.admission().set_memory(0, state::memory_room::MemoryRoom::Enough);
+    memory.admission().set_memory(0, state::memory_planner::MemoryStatus::Enough);
     memory.admission().streams.set_max(0);
     let put = call("/v3/kv/put", r#"{"key":"Yg==","value":"MQ=="}"#.to_owned()).await;
-    assert_eq!(put.status(), 200, "a small answer needs no room");
+    assert_eq!(put.status(), 200, "a small answer needs no space");
     let delete = r#"{"key":"YQ==","prev_kv":true}"#.to_owned();
     let deleted = call("/v3/kv/deleterange", delete).await;
     assert_eq!(deleted.status(), 503, "the key is deleted, so that this is no refusal");

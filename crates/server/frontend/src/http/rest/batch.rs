@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admission::hold;
+use admission::with_reservation;
 use api::limits::memory_budget::MemoryReservation;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
@@ -108,5 +108,5 @@ fn changed<'a>(
     let text = format!("{body}\n");
     // Keys have changed, so the answer must not be refused for its size.
     reservation.charge_answer(text.len() as u64).map_err(tonic::Status::from)?;
-    Ok(([(header::CONTENT_TYPE, JSON)], hold(text.into(), reservation)).into_response())
+    Ok(([(header::CONTENT_TYPE, JSON)], with_reservation(text.into(), reservation)).into_response())
 }

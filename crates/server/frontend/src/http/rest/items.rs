@@ -1,6 +1,6 @@
 //! Answers in JSON, and key-values as their items.
 
-use admission::hold;
+use admission::with_reservation;
 use api::limits::memory_budget::MemoryReservation;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -90,7 +90,7 @@ pub(super) async fn items_body(
 /// A body that counts as memory of its connection until its last byte was sent.
 pub(super) fn charged(body: Bytes, mut reservation: MemoryReservation) -> Result<Bytes, Problem> {
     reservation.charge(body.len() as u64).map_err(Status::from)?;
-    Ok(hold(body, reservation))
+    Ok(with_reservation(body, reservation))
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_long_list_is_written_on_another_thread() {
     for (value_bytes, is_elsewhere) in [(1, false), (INLINE_BYTES_MAX, true)] {
         let kv = KeyValue { value: vec![b'a'; value_bytes].into(), ..KeyValue::default() };
         let written_here = format!("{}\n", json!({ "items": [thread(&kv)] }));
-        let reservation = memory.take().expect("room");
+        let reservation = memory.take().expect("space");
         let answer = items_body(reservation, vec![kv], thread, json!({})).await.expect("an answer");
         let written = axum::body::to_bytes(answer.into_body(), usize::MAX).await.expect("a body");
         assert_eq!(written != written_here, is_elsewhere, "{value_bytes} bytes");

@@ -79,7 +79,7 @@ mod tests {
         let begun = Instant::now();
         let send = async {
             for byte in b"abc" {
-                client.write_u8(*byte).await.expect("there is room");
+                client.write_u8(*byte).await.expect("there is space");
                 sleep(Duration::from_millis(3500)).await;
             }
         };
@@ -112,7 +112,7 @@ mod tests {
         let begun = Instant::now();
         let send = async {
             sleep(Duration::from_millis(4001)).await;
-            client.write_u8(b'a').await.expect("there is room");
+            client.write_u8(b'a').await.expect("there is space");
         };
         let times = PingTimes { interval: Duration::from_secs(3), timeout: Duration::from_secs(1) };
         tokio::join!(send, until_silent(&socket, Some(times)));

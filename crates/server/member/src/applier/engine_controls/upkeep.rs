@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use anyhow::Result;
 use state::LogIndex;
 use state::engine::EngineError;
-use storage::read_back::{Damage, Pace};
+use storage::read_back::{Damage, Throttle};
 
 pub trait Upkeep: Send + Sync {
     /// Reads the files from the disk, and returns the damaged ones that a rewrite of the state
@@ -13,7 +13,7 @@ pub trait Upkeep: Send + Sync {
     ///
     /// # Errors
     /// They cannot be read for another reason than damage.
-    fn read_back(&self, throttle: Pace<'_>) -> Result<Vec<Damage>>;
+    fn read_back(&self, throttle: Throttle<'_>) -> Result<Vec<Damage>>;
 
     /// Damage that any read has found in a file whose contents are not in memory.
     fn damage(&self) -> Option<&Damage> {

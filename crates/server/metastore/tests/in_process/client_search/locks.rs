@@ -35,7 +35,7 @@ pub(super) async fn session(run: Run) {
     let outage = async {
         sleep_until(run.healed).await;
         loop {
-            run.relay.set(Some([Fault::Cut, Fault::HoldRequests][usize::from(run.seed % 2 == 1)]));
+            run.relay.set(Some([Fault::Cut, Fault::StallRequests][usize::from(run.seed % 2 == 1)]));
             sleep(STEP_PAUSE).await;
         }
     };

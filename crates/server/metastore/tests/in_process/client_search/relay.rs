@@ -19,14 +19,14 @@ pub(super) enum Fault {
     /// Connections are closed, new ones too.
     Cut,
     /// Requests arrive when the fault ends, even if their client has given up.
-    HoldRequests,
-    HoldResponses,
+    StallRequests,
+    StallResponses,
     /// A response closes its connection instead of arriving.
     LoseResponses,
 }
 
 const FAULTS: [Fault; 4] =
-    [Fault::Cut, Fault::HoldRequests, Fault::HoldResponses, Fault::LoseResponses];
+    [Fault::Cut, Fault::StallRequests, Fault::StallResponses, Fault::LoseResponses];
 
 /// The fault on the way to one member.
 type Link = watch::Sender<Option<Fault>>;
@@ -98,8 +98,8 @@ async fn relay(mut client: TcpStream, target: String, link: Link) -> io::Result<
     let (responses, to_member) = member.split();
     let mut faults = link.subscribe();
     tokio::select! {
-        ended = copy(requests, to_member, &link, Fault::HoldRequests, Fault::Cut) => ended,
-        ended = copy(responses, to_client, &link, Fault::HoldResponses, Fault::LoseResponses) => ended,
+        ended = copy(requests, to_member, &link, Fault::StallRequests, Fault::Cut) => ended,
+        ended = copy(responses, to_client, &link, Fault::StallResponses, Fault::LoseResponses) => ended,
         _ = faults.wait_for(|fault| *fault == Some(Fault::Cut)) => Ok(()),
     }
 }
@@ -108,7 +108,7 @@ async fn copy(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     link: &Link,
-    held_by: Fault,
+    stalled_by: Fault,
     lost_by: Fault,
 ) -> io::Result<()> {
     let mut faults = link.subscribe();
@@ -117,7 +117,7 @@ async fn copy(
         let count = from.read(&mut buffer).await?;
         sleep(DELAY).await;
 
-        let fault = *faults.wait_for(|it| *it != Some(held_by)).await.expect("the link exists");
+        let fault = *faults.wait_for(|it| *it != Some(stalled_by)).await.expect("the link exists");
         if count == 0 || fault == Some(lost_by) {
             return Ok(());
         }

@@ -6,16 +6,16 @@ use super::*;
 #[test]
 fn the_second_of_two_writes_in_flight_is_reported_after_the_first() {
     let mut log = TestLog::new();
-    log.disk.lock().faults.hold_syncs = true;
+    log.disk.lock().faults.block_syncs = true;
     log.append(100).expect("append");
-    let first = log.disk.held_syncs(1)[0];
+    let first = log.disk.blocked_syncs(1)[0];
     log.append(100).expect("append");
-    let second = log.disk.held_syncs(2)[1];
+    let second = log.disk.blocked_syncs(2)[1];
     log.disk.finish(second);
     // The writer of the second write takes a third one, so it has reported everything that it
     // could.
     log.append(100).expect("append");
-    log.disk.held_syncs(2);
+    log.disk.blocked_syncs(2);
     assert_eq!(log.events.try_recv().ok(), None, "nothing is reported before the first write");
     assert_eq!(log.log.in_flight(), 3);
     log.disk.finish(first);
@@ -28,17 +28,17 @@ fn the_second_of_two_writes_in_flight_is_reported_after_the_first() {
 #[test]
 fn writes_that_wait_for_a_writer_share_one_sync() {
     let mut log = TestLog::new();
-    log.disk.lock().faults.hold_syncs = true;
-    for held in 1..=2 {
+    log.disk.lock().faults.block_syncs = true;
+    for blocked in 1..=2 {
         log.append(10).expect("append");
-        log.disk.held_syncs(held);
+        log.disk.blocked_syncs(blocked);
     }
     for _ in 3..=40 {
         log.append(10).expect("append");
     }
     log.disk.release_syncs();
     assert_eq!(log.next_events(40), persisted(1..=40));
-    // The two that were held, and at most one for each writer after that.
+    // The two that were blocked, and at most one for each writer after that.
     let syncs = log.disk.lock().syncs;
     assert!((3..=4).contains(&syncs), "{syncs} syncs for 40 writes");
     assert_eq!(log.end(), End::clean());
@@ -89,17 +89,17 @@ fn error_between_two_syncs(planted: Planted) -> End {
     let mut log = TestLog::new();
     log.append(10).expect("append");
     assert_eq!(log.event(), Event::Persisted(1));
-    log.disk.lock().faults.hold_syncs = true;
+    log.disk.lock().faults.block_syncs = true;
     log.disk.lock().faults.planted = planted;
     log.append(10).expect("append");
-    log.disk.held_syncs(1);
+    log.disk.blocked_syncs(1);
     log.append(10).expect("append");
-    let held = log.disk.held_syncs(2);
+    let blocked = log.disk.blocked_syncs(2);
     log.disk.lock().faults.sync_fails_in = Some(0);
-    log.disk.take_effect(held[1]);
-    log.disk.finish(held[0]);
+    log.disk.take_effect(blocked[1]);
+    log.disk.finish(blocked[0]);
     let event = log.event();
-    log.disk.finish(held[1]);
+    log.disk.finish(blocked[1]);
     log.disk.release_syncs();
     let mut end = log.end();
     end.events.insert(0, event);

@@ -36,7 +36,7 @@ pub(super) struct State {
     durable_names: BTreeMap<String, usize>,
     pub(super) faults: Faults,
     /// Syncs that wait for the test, in the order in which they began.
-    held_syncs: BTreeMap<SyncId, Stage>,
+    blocked_syncs: BTreeMap<SyncId, Stage>,
     sync_next: u64,
     pub(super) syncs: u64,
     /// Files that were allocated.
@@ -82,9 +82,9 @@ pub(super) struct Faults {
     /// Filling files finds the disk full.
     pub(super) filling_finds_no_space: bool,
     /// Calls of `fill` wait for the test.
-    pub(super) hold_fills: bool,
+    pub(super) block_fills: bool,
     /// Syncs wait for the test.
-    pub(super) hold_syncs: bool,
+    pub(super) block_syncs: bool,
     pub(super) planted: Planted,
 }
 
@@ -131,44 +131,48 @@ impl FaultyDisk {
             .changed
             .wait_timeout_while(self.lock(), TIMEOUT, |state| !condition(state))
             .expect("no thread panics while it holds the lock");
-        assert!(!timeout.timed_out(), "the condition stays false; held: {:?}", state.held_syncs);
+        assert!(
+            !timeout.timed_out(),
+            "the condition stays false; blocked: {:?}",
+            state.blocked_syncs
+        );
         state
     }
 
     /// Continues all calls of `fill`.
     pub(super) fn continue_fills(&self) {
-        self.lock().faults.hold_fills = false;
+        self.lock().faults.block_fills = false;
         self.0.changed.notify_all();
     }
 
-    /// Waits until this many syncs are held.
-    pub(super) fn held_syncs(&self, count: usize) -> Vec<SyncId> {
-        let state = self.wait_until(|state| state.held_syncs.len() == count);
-        state.held_syncs.keys().copied().collect()
+    /// Waits until this many syncs are blocked.
+    pub(super) fn blocked_syncs(&self, count: usize) -> Vec<SyncId> {
+        let state = self.wait_until(|state| state.blocked_syncs.len() == count);
+        state.blocked_syncs.keys().copied().collect()
     }
 
-    /// Lets a held sync take effect, but not return.
+    /// Lets a blocked sync take effect, but not return.
     pub(super) fn take_effect(&self, sync: SyncId) {
         self.advance(sync, Stage::MayTakeEffect);
-        drop(self.wait_until(|state| state.held_syncs[&sync] == Stage::HasTakenEffect));
+        drop(self.wait_until(|state| state.blocked_syncs[&sync] == Stage::HasTakenEffect));
     }
 
-    /// Lets a held sync take effect and return.
+    /// Lets a blocked sync take effect and return.
     pub(super) fn finish(&self, sync: SyncId) {
         self.advance(sync, Stage::MayReturn);
-        drop(self.wait_until(|state| !state.held_syncs.contains_key(&sync)));
+        drop(self.wait_until(|state| !state.blocked_syncs.contains_key(&sync)));
     }
 
     fn advance(&self, sync: SyncId, stage: Stage) {
-        *self.lock().held_syncs.get_mut(&sync).expect("the sync is held") = stage;
+        *self.lock().blocked_syncs.get_mut(&sync).expect("the sync is blocked") = stage;
         self.0.changed.notify_all();
     }
 
-    /// Finishes all held syncs, and holds no more.
+    /// Finishes all blocked syncs, and blocks no more.
     pub(super) fn release_syncs(&self) {
         let mut state = self.lock();
-        state.faults.hold_syncs = false;
-        state.held_syncs.values_mut().for_each(|held| *held = Stage::MayReturn);
+        state.faults.block_syncs = false;
+        state.blocked_syncs.values_mut().for_each(|blocked| *blocked = Stage::MayReturn);
         drop(state);
         self.0.changed.notify_all();
     }
@@ -186,14 +190,14 @@ impl FaultyDisk {
 
     fn wait_for_stage(&self, sync: Option<SyncId>, stage: Stage) {
         let Some(sync) = sync else { return };
-        drop(self.wait_until(|state| state.held_syncs[&sync] >= stage));
+        drop(self.wait_until(|state| state.blocked_syncs[&sync] >= stage));
     }
 
     fn has_taken_effect(&self, sync: Option<SyncId>) {
         let Some(sync) = sync else { return };
         let mut state = self.lock();
-        let held = state.held_syncs.get_mut(&sync).expect("the sync is held");
-        *held = (*held).max(Stage::HasTakenEffect);
+        let blocked = state.blocked_syncs.get_mut(&sync).expect("the sync is blocked");
+        *blocked = (*blocked).max(Stage::HasTakenEffect);
         drop(state);
         self.0.changed.notify_all();
     }
@@ -304,11 +308,11 @@ impl SegmentFiles for FaultyDisk {
             return Err(rustix::io::Errno::NOSPC.into());
         }
         let file = state.file(name)?;
-        if state.faults.hold_fills {
+        if state.faults.block_fills {
             state.is_filling = true;
             drop(state);
             self.0.changed.notify_all();
-            state = self.wait_until(|state| !state.faults.hold_fills);
+            state = self.wait_until(|state| !state.faults.block_fills);
             state.is_filling = false;
         }
         let is_spare = |(name, of): (&String, &usize)| *of == file && name.ends_with(".spare");
@@ -371,19 +375,19 @@ impl SegmentFile for OpenFile {
         let mut state = self.disk.lock();
         state.syncs += 1;
         let write_next = state.files[self.file].write_next;
-        let held = state.faults.hold_syncs.then_some(SyncId(state.sync_next));
-        if let Some(sync) = held {
+        let blocked = state.faults.block_syncs.then_some(SyncId(state.sync_next));
+        if let Some(sync) = blocked {
             state.sync_next += 1;
-            state.held_syncs.insert(sync, Stage::Waiting);
+            state.blocked_syncs.insert(sync, Stage::Waiting);
         }
         drop(state);
         self.disk.0.changed.notify_all();
-        self.disk.wait_for_stage(held, Stage::MayTakeEffect);
+        self.disk.wait_for_stage(blocked, Stage::MayTakeEffect);
         let result = self.write_back(write_next);
-        self.disk.has_taken_effect(held);
-        self.disk.wait_for_stage(held, Stage::MayReturn);
-        if let Some(sync) = held {
-            self.disk.lock().held_syncs.remove(&sync);
+        self.disk.has_taken_effect(blocked);
+        self.disk.wait_for_stage(blocked, Stage::MayReturn);
+        if let Some(sync) = blocked {
+            self.disk.lock().blocked_syncs.remove(&sync);
             self.disk.0.changed.notify_all();
         }
         result

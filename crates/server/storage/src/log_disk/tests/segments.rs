@@ -65,7 +65,7 @@ fn a_writer_waits_for_a_spare_that_is_being_filled() {
     disk.allocate("0000000000000000.tmp", SEGMENT_BYTES).expect("allocate");
     disk.rename("0000000000000000.tmp", "0000000000000000.spare").expect("rename");
     disk.sync_names().expect("sync");
-    disk.lock().faults.hold_fills = true;
+    disk.lock().faults.block_fills = true;
     let mut log = TestLog::filling(disk, SEGMENT_BYTES);
     drop(log.disk.wait_until(|disk| disk.is_filling));
     // The first write takes a new spare. The only other one is being filled.

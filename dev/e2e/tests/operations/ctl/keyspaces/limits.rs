@@ -21,7 +21,7 @@ fn start(ctl: &Ctl, line: &str, until: &str) -> Running {
 }
 
 #[test]
-fn the_copy_makes_room_for_leases_and_history_that_the_source_has_removed() {
+fn the_copy_makes_space_for_leases_and_history_that_the_source_has_removed() {
     let (_members, old, new, migrate) = two_shops("--max-leases 2 --quota 20000");
     let grant = || old.ok("lease grant 3600").split(' ').nth(1).expect("an id").to_owned();
     let put = format!("put large {}", "x".repeat(5_000));

@@ -6,7 +6,7 @@ use testkit::{PATIENCE, READY};
 
 use super::large_values::LARGE_KEYS;
 use crate::drill::client::DEFAULT;
-use crate::drill::run::{Drill, hold, until};
+use crate::drill::run::{Drill, let_fault_last, until};
 
 /// Makes a conversion long enough for a kill to hit it.
 const DATA_BYTES: usize = 2 << 20;
@@ -63,7 +63,7 @@ fn kill_during_conversion(drill: &mut Drill, number: u16) {
         assert!(begun.elapsed() < PATIENCE, "m{number} neither converts nor becomes ready");
         std::thread::sleep(POLL);
     }
-    hold(drill.draw_delay(11) / 4);
+    let_fault_last(drill.draw_delay(11) / 4);
     drill.must_run(number);
     drill.machines.kill(&[number]);
 }

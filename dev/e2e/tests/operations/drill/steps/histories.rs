@@ -2,7 +2,7 @@
 
 use crate::drill::client::{DEFAULT, KEYS};
 use crate::drill::machines::{ELECTION_TIMEOUT, STORE};
-use crate::drill::run::{Drill, Role, hold, until, within};
+use crate::drill::run::{Drill, Role, let_fault_last, until, within};
 use crate::drill::verdicts::{members_agree, must_hold};
 use crate::drill::volume::Volume;
 
@@ -49,7 +49,7 @@ fn diverge(drill: &mut Drill, most: &[u16], lose_writes: fn(&Volume)) {
 
     drill.machines.start(&keepers);
     keepers.iter().for_each(|number| wait_until_alive(drill, *number));
-    hold(2 * ELECTION_TIMEOUT);
+    let_fault_last(2 * ELECTION_TIMEOUT);
     let read = |number: &u16| drill.machines.client(*number).read(DEFAULT, KEYS).ok();
     must_hold(members_agree(
         &most[..1].iter().chain(&keepers).filter_map(read).collect::<Vec<_>>(),
@@ -67,7 +67,7 @@ pub(super) fn old_volumes(drill: &mut Drill) {
     drill.rng.shuffle(&mut members);
     members.sort_by_key(|number| drill.roles[number] == Role::Voter);
     for &number in &members {
-        hold(drill.draw_delay(12));
+        let_fault_last(drill.draw_delay(12));
         drill.wait_for_writes();
         safe_count = drill.replicated_count();
         drill.copy_running_member(number);

@@ -2,7 +2,7 @@
 
 use crate::drill::client::Client;
 use crate::drill::machines::{EAST, ELECTION_TIMEOUT, WEST};
-use crate::drill::run::{Drill, Role, hold, until};
+use crate::drill::run::{Drill, Role, let_fault_last, until};
 
 /// A machine of the west joins. If it is a member, it leaves first.
 pub(super) fn add(drill: &mut Drill) {
@@ -27,7 +27,7 @@ pub(super) fn remove(drill: &mut Drill) {
         drill.machines.volume(number).wipe();
     }
     drill.machines.start(&[number]);
-    hold(2 * ELECTION_TIMEOUT);
+    let_fault_last(2 * ELECTION_TIMEOUT);
     drill.check();
     assert!(drill.machines.probe(number, "/readyz").is_err(), "the removed m{number} is ready");
     drill.machines.kill(&[number]);
@@ -76,7 +76,7 @@ pub(super) fn promote_dead(drill: &mut Drill) {
 
 /// A member counts as alive for a while after its last response.
 fn wait_until_missed(drill: &Drill) {
-    hold(6 * ELECTION_TIMEOUT);
+    let_fault_last(6 * ELECTION_TIMEOUT);
     drill.wait_for_writes();
 }
 

@@ -3,7 +3,7 @@
 use testkit::network::Fault;
 
 use crate::drill::machines::ELECTION_TIMEOUT;
-use crate::drill::run::{Drill, hold, until};
+use crate::drill::run::{Drill, let_fault_last, until};
 
 /// Kills any number of members.
 pub(super) fn kill(drill: &mut Drill) {
@@ -20,7 +20,7 @@ pub(super) fn kill(drill: &mut Drill) {
 pub(super) fn freeze(drill: &mut Drill) {
     let victim = [drill.draw_member()];
     drill.machines.freeze(&victim);
-    hold(ELECTION_TIMEOUT * drill.rng.u32(1..8) / 2);
+    let_fault_last(ELECTION_TIMEOUT * drill.rng.u32(1..8) / 2);
     drill.wait_for_writes();
     drill.machines.thaw(&victim);
 }
@@ -31,7 +31,7 @@ pub(super) fn cut(drill: &mut Drill) {
     let mut sides = [drill.members_except(&victim), victim];
     drill.rng.shuffle(&mut sides);
     drill.machines.cut(Fault::Silence, &sides[0], &sides[1]);
-    hold(ELECTION_TIMEOUT * drill.rng.u32(1..8) / 2);
+    let_fault_last(ELECTION_TIMEOUT * drill.rng.u32(1..8) / 2);
     drill.wait_for_writes();
     drill.machines.heal();
 }
@@ -64,7 +64,7 @@ impl Drill {
     pub(super) fn start_and_perhaps_crash(&mut self, number: u16) {
         self.machines.start(&[number]);
         if self.rng.bool() {
-            hold(self.draw_delay(11));
+            let_fault_last(self.draw_delay(11));
             self.machines.crash(&[number]);
         }
     }

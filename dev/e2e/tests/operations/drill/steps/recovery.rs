@@ -4,7 +4,7 @@ use super::histories::wait_until_alive;
 use crate::drill::client::DEFAULT;
 use crate::drill::machines::{EAST, ELECTION_TIMEOUT, WEST};
 use crate::drill::operator::text;
-use crate::drill::run::{Drill, Role, hold, until};
+use crate::drill::run::{Drill, Role, let_fault_last, until};
 
 const RECOVER: &str = "recover --yes";
 
@@ -54,7 +54,7 @@ pub(super) fn recover(drill: &mut Drill) {
 pub(super) fn needless(drill: &mut Drill) {
     let victim = drill.draw_member();
     drill.machines.isolate(&[victim]);
-    hold(3 * ELECTION_TIMEOUT);
+    let_fault_last(3 * ELECTION_TIMEOUT);
     drill.wait_for_writes();
     let output = drill.execute(drill.ctl(&drill.members(), RECOVER));
     assert!(output.is_err(), "`recover` has gone ahead although the cluster takes writes");
@@ -87,7 +87,7 @@ pub(super) fn abandoned(drill: &mut Drill) {
     // The voters are silent at the moment when the attempt could go on.
     drill.machines.freeze(&EAST);
     drill.machines.start(&[failing]);
-    hold(3 * ELECTION_TIMEOUT);
+    let_fault_last(3 * ELECTION_TIMEOUT);
     drill.machines.thaw(&EAST);
 }
 

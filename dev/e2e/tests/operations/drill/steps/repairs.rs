@@ -2,7 +2,7 @@
 
 use crate::drill::health::ALLOW;
 use crate::drill::machines::{ELECTION_TIMEOUT, SPARE};
-use crate::drill::run::{Drill, hold, until, within};
+use crate::drill::run::{Drill, let_fault_last, until, within};
 
 pub(super) fn wipe(drill: &mut Drill) {
     let victim = drill.draw_member();
@@ -13,7 +13,7 @@ pub(super) fn wipe(drill: &mut Drill) {
 pub(super) fn old_copy(drill: &mut Drill) {
     let victim = drill.draw_member();
     drill.copy_running_member(victim);
-    hold(drill.draw_delay(12));
+    let_fault_last(drill.draw_delay(12));
     drill.wait_for_health();
     roll_back(drill, victim);
 }
@@ -26,7 +26,7 @@ pub(super) fn flip(drill: &mut Drill) {
     drill.charge(victim);
     if drill.rng.bool() {
         drill.machines.thaw(&[victim]);
-        hold(drill.draw_delay(11));
+        let_fault_last(drill.draw_delay(11));
     }
     drill.machines.kill(&[victim]);
     // Damage to the last record looks like a torn write, and so makes an old copy: see `roll_back`.
@@ -58,14 +58,14 @@ pub(super) fn wrong_mount(drill: &mut Drill) {
         drill.machines.volume(number).save_copy();
         start_empty(drill, number);
         changed.push(number);
-        let is_held = until("a repair, or the end of the budget", || {
+        let is_over_budget = until("a repair, or the end of the budget", || {
             drill.must_run(number);
             match drill.machines.probe(number, "/readyz") {
                 Err(reason) if reason.contains(ALLOW) => Ok(true),
                 probed => probed.map(|()| false),
             }
         });
-        if is_held {
+        if is_over_budget {
             assert!(drill.budget.may_need_person(drill.ids[&number]), "m{number} has a budget");
             break;
         }

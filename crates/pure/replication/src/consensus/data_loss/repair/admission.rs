@@ -159,8 +159,8 @@ impl Repair {
             is_urgent || evidence.is_fenced && has_acknowledged_nothing(log, tables, member);
         if !is_urgent && !mutants::is(Mutant::RepairBudgetIgnored) {
             if !is_exempt && !repairs.has_budget(member, &tables.members, log.now()) {
-                if !repairs.held.contains_key(&member.id) {
-                    note.held.insert(member.id, cause.into());
+                if !repairs.over_budget.contains_key(&member.id) {
+                    note.over_budget.insert(member.id, cause.into());
                 }
                 return Wait::Budget;
             }

@@ -55,7 +55,7 @@ impl Repair {
     }
 
     /// On the leader: whether a member asks for a repair, and has no consent.
-    pub(crate) fn holds_back(&self, member: MemberId) -> bool {
+    pub(crate) fn delays(&self, member: MemberId) -> bool {
         let verdict = self.peers.get(&member).and_then(|peer| peer.to_send.get());
         self.asks_for_repair(member) && verdict.is_none_or(|it| it.wait() != Wait::CatchUp)
     }

@@ -111,13 +111,13 @@ pub(super) fn keep_first(clients: &mut Vec<ClientActivity>, request: &ClientList
     clients.sort_by_key(|it| it.address != UNKNOWN);
     let limit = if request.limit == 0 { CLIENTS_MAX } else { request.limit.min(CLIENTS_MAX) };
     clients.truncate(limit as usize);
-    let mut room = if request.counts_only { 0 } else { DETAILS_MAX };
+    let mut remaining = if request.counts_only { 0 } else { DETAILS_MAX };
     for client in clients {
-        client.watchers.truncate(room.min(CLIENT_DETAILS_MAX));
-        room -= client.watchers.len();
+        client.watchers.truncate(remaining.min(CLIENT_DETAILS_MAX));
+        remaining -= client.watchers.len();
         client.leases.sort_by_key(|it| (!it.is_renewed, it.id));
-        client.leases.truncate(room.min(CLIENT_DETAILS_MAX));
-        room -= client.leases.len();
+        client.leases.truncate(remaining.min(CLIENT_DETAILS_MAX));
+        remaining -= client.leases.len();
     }
 }
 

@@ -132,7 +132,7 @@ fn a_transaction_is_as_wide_as_its_longest_list() {
 }
 
 #[test]
-fn a_transaction_inside_gets_the_room_its_parent_left() {
+fn a_transaction_inside_gets_the_space_its_parent_left() {
     let inner = |width: usize| txn_op_of(txn_of(vec![range_op("a", false); width]));
     assert!(txn(txn_of(vec![inner(3), inner(3)]), 5).is_ok());
     assert_eq!(txn(txn_of(vec![inner(3), inner(4)]), 5), Err(EtcdError::TooManyOps));
