@@ -221,7 +221,9 @@ impl fmt::Display for Fault {
             }
             Fault::Fenced => "is fenced, or waits for a repair",
             Fault::Behind => "has not caught up with the leader",
-            Fault::CannotStore => "cannot store writes: it has no room, or its disk hangs",
+            Fault::CannotStore => {
+                "cannot store writes: its disk or its memory is full, or its disk hangs"
+            }
             Fault::Unknown => "runs a release that does not report its health",
         })
     }

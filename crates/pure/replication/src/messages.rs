@@ -227,7 +227,7 @@ pub enum ProposalError {
     #[error("the leader does not know this request")]
     Unknown,
     /// The command adds data while full members forbid that. It is sent to other members from format level 4 on.
-    #[error("no space on the disk")]
+    #[error("no space on the disk or in the memory")]
     NoSpace,
     /// Another change of the membership has not been applied yet.
     #[error("a membership change is in progress")]

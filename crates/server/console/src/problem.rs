@@ -87,8 +87,8 @@ impl Problem {
                 "该修订号尚不存在。请选择较早的修订号。",
             ),
             EtcdError::NoSpace => (
-                "The quota is used up. Delete keys, compact, and run metastorectl alarm disarm.",
-                "配额已用尽。请删除键并压缩，然后运行 metastorectl alarm disarm。",
+                "The quota is used up, or a disk or the memory is full. Delete keys, compact, and run metastorectl alarm disarm.",
+                "配额已用尽，或者磁盘或内存已满。请删除键并压缩，然后运行 metastorectl alarm disarm。",
             ),
             EtcdError::Unhealthy | EtcdError::LearnerNotReady => (
                 "Nothing was changed: a member is down, behind, or has only just connected. Try again in a few seconds.",
