@@ -11,17 +11,21 @@ permissions:
 
 jobs:
   ci:
+    # Some tests need etcdctl 3.4, which later releases of Ubuntu do not have.
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
 
-      # `.ci/run` installs kube-apiserver with it.
-      - uses: mamba-org/setup-micromamba@v2
+      # It reads `.python-version`.
+      - uses: actions/setup-python@v7
 
-      - uses: actions/cache@v4
+      # `.ci/run` installs kube-apiserver with it.
+      - uses: mamba-org/setup-micromamba@v3
+
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache/metastore
