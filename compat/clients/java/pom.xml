@@ -15,6 +15,12 @@
       <version>0.8.8</version>
     </dependency>
     <dependency>
+      <!-- jetcd needs Vert.x 4.5, and names a patch release that not every mirror has. -->
+      <groupId>io.vertx</groupId>
+      <artifactId>vertx-grpc</artifactId>
+      <version>4.5.35</version>
+    </dependency>
+    <dependency>
       <!-- The client logs through slf4j; what it says is not part of the story. -->
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
