@@ -90,6 +90,7 @@ use crate::requests::messages::CoreInput;
 pub use hashes::{HashError, digest_up_to};
 use outgoing::Link;
 use peer_inbox::PeerInbox;
+pub use releases::OlderPeer;
 pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
 pub(crate) use requests::get_once;
 pub use round_trips::timeout_advice;
@@ -313,6 +314,10 @@ impl Peers {
     /// The other members, with those that have connected before this one has learned of them.
     pub fn others(&self) -> Vec<MemberId> {
         self.0.links.lock().keys().copied().collect()
+    }
+
+    pub(crate) fn older_peer(&self) -> Option<OlderPeer> {
+        self.0.releases.lock().older_peer()
     }
 
     /// Tells a removed member that nobody needs it, now or when it connects.

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use member::cluster::{progress, quorum, reach, recovery, transfer_request};
 use member::handle::{MemberHandle, MemberInfo};
+use member::peer::OlderPeer;
 use member::requests::messages::{ApplierMessage, CoreInput};
 use replication::quorum::Risk;
 use replication::recovery::{Contact, Failed};
@@ -69,6 +70,10 @@ impl ClusterStore {
         surveyed: Instant,
     ) -> Result<(), Failed> {
         recovery::recover(self.member_for(request), plan, surveyed).await
+    }
+
+    pub(crate) fn older_peer(&self) -> Option<OlderPeer> {
+        self.member.older_peer()
     }
 
     /// Whether this member has a leader and a vote. The metrics show that to everybody as well.

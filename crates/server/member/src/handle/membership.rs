@@ -10,6 +10,7 @@ use state::members::{Member, MemberChange};
 use state::outcome::{CommandResult, Outcome};
 
 use super::{MemberHandle, MemberInfo, wait};
+use crate::peer::OlderPeer;
 use crate::requests::messages::CoreInput;
 use crate::requests::replies::{ReplySender, RequestError};
 
@@ -100,5 +101,10 @@ impl MemberInfo {
     /// The members at whose peer URLs another cluster responds.
     pub fn peers_in_other_clusters(&self) -> Vec<MemberId> {
         self.peers.in_other_clusters()
+    }
+
+    /// A member that runs, and that this one rejects because its release is too old.
+    pub fn older_peer(&self) -> Option<OlderPeer> {
+        self.peers.older_peer()
     }
 }

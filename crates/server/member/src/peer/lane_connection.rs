@@ -69,7 +69,7 @@ impl LaneConnection {
 
         let mut request = request.body(body).expect("all parts are valid");
         let handshake = peers.own_report().handshake(peers.0.member, target.id);
-        request.headers_mut().extend(encode_handshake(handshake));
+        request.headers_mut().extend(encode_handshake(handshake, &peers.others()));
         request
     }
 

@@ -3,7 +3,8 @@
 //! Their format level does not show that, because some of them read level 5 too. Members of etcd
 //! never get here: they send their messages to other paths.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use http::{HeaderMap, StatusCode};
 use state::MemberId;
@@ -14,13 +15,21 @@ use super::incoming::Refusal;
 /// The members whose rejection is logged. A cluster has fewer, but a caller can name any id.
 const REJECTED_MAX: usize = 64;
 
-const TOO_OLD: &str = "runs a release before 0.4.0, and is rejected: install 0.4.0 on all members \
-                       first, or stop all members and install this release on each";
+/// A rejected member connects again several times a second. After this time, it no longer runs.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// A member that this one has rejected.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0} runs a release before 0.4.0, and is rejected: install 0.4.0 on all members first, or stop \
+     all members and install this release on each"
+)]
+pub struct OlderPeer(MemberId);
 
 #[derive(Debug, Default)]
 pub(super) struct Releases {
-    /// A rejected member connects again several times a second, and is logged only once.
-    rejected: BTreeSet<MemberId>,
+    /// The last rejection of each member. Only its first one is logged.
+    rejected: BTreeMap<MemberId, Instant>,
 }
 
 impl Releases {
@@ -30,10 +39,17 @@ impl Releases {
             return Ok(());
         }
 
-        if self.rejected.len() < REJECTED_MAX && self.rejected.insert(from) {
-            tracing::error!(%from, "another member {TOO_OLD}");
+        let fits = self.rejected.len() < REJECTED_MAX || self.rejected.contains_key(&from);
+        if fits && self.rejected.insert(from, Instant::now()).is_none() {
+            tracing::error!("{}", OlderPeer(from));
         }
 
-        Err((StatusCode::UPGRADE_REQUIRED, format!("{from} {TOO_OLD}\n")))
+        Err((StatusCode::UPGRADE_REQUIRED, format!("{}\n", OlderPeer(from))))
+    }
+
+    /// A rejected member that still runs.
+    pub(super) fn older_peer(&self) -> Option<OlderPeer> {
+        let running = self.rejected.iter().find(|(_, at)| at.elapsed() < SILENCE_MAX);
+        running.map(|(member, _)| OlderPeer(*member))
     }
 }

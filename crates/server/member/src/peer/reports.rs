@@ -283,7 +283,7 @@ impl Peers {
     }
 }
 
-pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
+pub(super) fn encode_handshake(handshake: Handshake, others: &[MemberId]) -> HeaderMap {
     let level = handshake.highest_level.map(|level| (HIGHEST_LEVEL, level.to_string()));
     let known = handshake.known.map(|index| (KNOWN_INDEX, index.0.to_string()));
     let epoch = Some(handshake.epoch_term.0)
@@ -291,8 +291,9 @@ pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
         .map(|term| (EPOCH_TERM, term.to_string()));
     let directory = handshake.directory.map(|id| (DIRECTORY, format!("{:x}", id.0)));
 
-    // 0.4.0 reads the value as a list of further members that send the header, and skips this word.
-    let packed = [(PACKED_HISTORY, "yes".to_owned())];
+    // 0.4.0 keeps more memory free while it has not heard that each member sends this header.
+    let others: Vec<String> = others.iter().map(|member| format!("{:x}", member.0)).collect();
+    let packed = [(PACKED_HISTORY, others.join(","))];
     headers(level.into_iter().chain(known).chain(epoch).chain(directory).chain(packed))
 }
 
@@ -319,4 +320,12 @@ fn headers(fields: impl IntoIterator<Item = (&'static str, String)>) -> HeaderMa
         (HeaderName::from_static(name), HeaderValue::try_from(value).expect("numbers"))
     };
     fields.into_iter().map(field).collect()
+}
+
+#[test]
+fn a_handshake_names_the_other_members_as_the_previous_release_reads_them() {
+    let handshake = read_handshake(&HeaderMap::new());
+    let headers = encode_handshake(handshake, &[MemberId(2), MemberId(0xab)]);
+
+    assert_eq!(headers[PACKED_HISTORY], "2,ab");
 }

@@ -4,6 +4,8 @@ use std::net::TcpListener;
 
 use metastore_proto::etcdserverpb::MemberAddRequest;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
+use metastore_proto::metastore::v1::RecoverRequest;
+use metastore_proto::metastore::v1::regions_client::RegionsClient;
 use testkit::Member;
 use testkit::client::put;
 use testkit::http1::send;
@@ -28,11 +30,16 @@ async fn an_older_peer_is_rejected_with_the_release_to_install_first() {
         header.member_id,
         added.member.expect("a member").id,
     );
+    let mut regions = RegionsClient::new(member.channel().await);
     for _ in 0..3 {
         let (status, body) = send(member.peer_port, STREAM, &older, "");
         assert_eq!(status, 426, "{body}");
         assert!(body.contains(ADVICE), "{body}");
     }
+
+    // The older member may have a quorum with others.
+    let rejected = regions.recover(RecoverRequest::default()).await.expect_err("no recovery");
+    assert!(rejected.message().contains(ADVICE), "{rejected}");
 
     // With the header it gets to the next check, and fails there: it names no run to call back.
     let upgraded = format!("{older}x-metastore-packed-history: 1\r\n");

@@ -7,6 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use member::cluster::progress::Progress;
 use member::cluster::recovery::Survey as Responses;
+use member::peer::OlderPeer;
 use metastore_proto::metastore::v1 as own_pb;
 use prost::Message as _;
 use replication::recovery::{Failed, NotRecoverable, Position, plan, starts_over};
@@ -40,6 +41,8 @@ pub enum RecoverError {
     NotRecoverable { why: NotRecoverable, epoch: u64 },
     #[error("the members or their logs have changed since the plan: run the command again")]
     PlanChanged,
+    #[error(transparent)]
+    OlderPeer(OlderPeer),
     #[error(transparent)]
     Failed(#[from] Failed),
 }
@@ -117,6 +120,12 @@ impl ClusterApi {
         if known_users.are_outdated(&responses) {
             return Err(RecoverError::UsersUnknown);
         }
+
+        // It would count as lost, although it may be a part of a quorum.
+        if let Some(older) = self.store.older_peer() {
+            return Err(RecoverError::OlderPeer(older));
+        }
+
         // Wrong data must not become that of the cluster.
         let positions = responses.values().map(|it| Position {
             is_leaving: it.position.is_leaving || it.is_corrupt,
