@@ -131,7 +131,9 @@ fn check_value(key: Key, value: &str) -> Result<()> {
         Key::Region | Key::DefaultRegion if !is_name(value) => {
             bail!("it is not a region such as {DEFAULT_REGION}")
         }
-        Key::Client(ClientConfigKey::ProxyUrl) if proxy_url(value).is_none() => {
+        Key::Client(ClientConfigKey::ProxyUrl)
+            if proxy_url(value).is_none_or(|url| url.path() != "/") =>
+        {
             bail!("it is not a proxy such as http://proxy.example.com:3128")
         }
         Key::VirtualHostedStyleRequest
@@ -193,9 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_needs_no_scheme() {
-        for value in
-            ["gate:3128", "u:p@w@gate:3128", "http://u:p%2Fw@gate:3128/", "http://[::1]:80"]
+    fn a_proxy_needs_no_scheme_and_its_password_may_have_slashes() {
+        for value in ["gate:3128", "u:/pw@gate:3128", "http://u:p/w@gate:3128/", "http://[::1]:80"]
         {
             assert!(proxy_url(value).is_some(), "{value}");
         }

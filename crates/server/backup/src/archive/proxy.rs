@@ -8,18 +8,23 @@
 //!
 //! The names may have lower case. The services that give a machine its credentials are always reached directly.
 
-use std::sync::Arc;
-
 use http::Uri;
-use http::uri::Authority;
+use http::uri::Scheme;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::Url;
 
 /// The networks of those services.
 const ALWAYS_DIRECT: &str = "169.254.0.0/16,fd00:ec2::/32";
 
 #[derive(Clone, Debug)]
-pub(super) struct Proxies(Arc<Matcher>);
+pub(super) struct Proxies {
+    /// Empty if there is none.
+    http: String,
+    https: String,
+    /// Hosts that are reached directly.
+    excluded: String,
+}
 
 impl Proxies {
     pub(super) fn from_env() -> Proxies {
@@ -41,33 +46,41 @@ impl Proxies {
         };
 
         let (excluded, _) = first(&["AWS_PROXY_EXCLUDES", "NO_PROXY"]).unwrap_or_default();
-        let excluded: Vec<String> = excluded.split([',', ' ']).map(exclusion).collect();
-
-        let matcher = Matcher::builder()
-            .http(proxy("HTTP_PROXY").unwrap_or_default())
-            .https(proxy("HTTPS_PROXY").unwrap_or_default())
-            .no(format!("{ALWAYS_DIRECT},{}", excluded.join(",")));
-        Proxies(Arc::new(matcher.build_lossy()))
+        Proxies {
+            http: proxy("HTTP_PROXY").unwrap_or_default(),
+            https: proxy("HTTPS_PROXY").unwrap_or_default(),
+            excluded: format!("{ALWAYS_DIRECT},{excluded}"),
+        }
     }
 
     /// The proxy for a request, if it has one.
     pub(super) fn of(&self, url: &Uri) -> Option<Intercept> {
-        self.0.intercept(url)
+        let default_port = if url.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
+        let port = format!(":{}", url.port_u16().unwrap_or(default_port));
+
+        // The matcher knows neither ports, nor a `*` before a name.
+        let hosts = self.excluded.split([',', ' ']).map(|entry| {
+            let host = entry.strip_suffix(&port).unwrap_or(entry);
+            if host == "*" { host } else { host.trim_matches(['*', '[', ']']) }
+        });
+
+        let matcher = Matcher::builder().http(&self.http).https(&self.https);
+        matcher.no(Vec::from_iter(hosts).join(",")).build_lossy().intercept(url)
     }
 }
 
-/// `None` unless the text names an HTTP proxy. With a typo in the scheme, the rest is a path.
+/// `None` unless the text names an HTTP proxy. Its login may have any character.
 pub(super) fn proxy_url(text: &str) -> Option<Url> {
-    let scheme = if text.contains("://") { "" } else { "http://" };
-    let url = Url::parse(&format!("{scheme}{}", text.trim())).ok()?;
-    (matches!(url.scheme(), "http" | "https") && url.path() == "/").then_some(url)
-}
+    const IN_LOGIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b':').remove(b'%');
 
-/// Writes an entry of `NO_PROXY` as the matcher reads it, which knows neither ports nor `*.`.
-fn exclusion(entry: &str) -> String {
-    let authority = entry.parse::<Authority>();
-    let host = authority.as_ref().map_or(entry, Authority::host);
-    host.trim_start_matches("*.").trim_matches(['[', ']']).to_owned()
+    let (scheme, rest) = text.trim().split_once("://").unwrap_or(("http", text.trim()));
+    let (login, address) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let url = format!("{scheme}://{}@{address}", utf8_percent_encode(login, IN_LOGIN));
+
+    // A scheme with a typo would be taken for the host or the user.
+    let rest = rest.to_ascii_lowercase();
+    let has_typo = ["http:/", "http/", "https:/", "https/"].iter().any(|it| rest.starts_with(it));
+    Url::parse(&url).ok().filter(|url| matches!(url.scheme(), "http" | "https") && !has_typo)
 }
 
 #[cfg(test)]
@@ -93,6 +106,19 @@ mod tests {
     }
 
     #[test]
+    fn a_login_may_have_any_character() {
+        for login in ["corp\\ada:p/w?#@", "corp%5Cada:p%2Fw%3F%23%40"] {
+            let proxies = Proxies::read(|name| {
+                (name == "HTTP_PROXY").then(|| format!("{login}@gate:3128/path"))
+            });
+
+            let proxy = proxies.of(&"http://store".parse().expect("a URL")).expect("a proxy");
+            assert_eq!(proxy.uri(), "http://gate:3128/");
+            assert_eq!(proxy.basic_auth().expect("a login"), "Basic Y29ycFxhZGE6cC93PyNA");
+        }
+    }
+
+    #[test]
     fn excluded_hosts_and_the_services_for_credentials_are_reached_directly() {
         let excluded =
             "Example.com, .internal,10.0.0.0/8,store:9000,[::1]:80,192.0.2.1 *.wild.org,fd01::2";
@@ -106,6 +132,7 @@ mod tests {
             ("192.0.2.1:9000", true),
             ("192.0.2.11", false),
             ("store:9000", true),
+            ("store:9001", false),
             ("s3.wild.org", true),
             ("[fd01::2]", true),
             ("[::1]", true),
