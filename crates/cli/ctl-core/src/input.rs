@@ -86,7 +86,7 @@ fn read_lines() -> std::io::Result<Vec<u8>> {
     });
 
     let mut input = Vec::new();
-    while input.trim_ascii().is_empty()
+    while text_file::secret(&input).is_ok_and(|text| text.is_empty())
         && let Ok(line) = lines.recv()
     {
         input.extend(line?);

@@ -54,7 +54,8 @@ impl MemberFile {
         };
         read.with_context(|| format!("read {name}"))?;
 
-        let text = conventions::text_file::decode(&bytes).unwrap_or_default();
+        let text =
+            conventions::text_file::decode(&bytes).with_context(|| format!("read {name}"))?;
         let file: Option<MemberFile> = parse(&text, &name, FORMAT)?;
         file.with_context(|| {
             format!("{name} is no whole member file: copy NAME.member from the cluster directory")

@@ -10,20 +10,24 @@
 
 use std::fmt::Write;
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
 
 use crate::size;
 
-/// The time between two drawings, so that the clock also runs while the command waits.
+/// The time between two drawings, so that the clock also runs while the command waits. A command
+/// that ends sooner shows nothing.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 static TERMINAL: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Shows the line until it is dropped.
 #[derive(Debug)]
-pub struct Progress(ProgressBar);
+pub struct Progress {
+    bar: ProgressBar,
+    created: Instant,
+}
 
 /// What a step counts.
 #[derive(Clone, Copy, Debug)]
@@ -37,35 +41,40 @@ impl Progress {
     /// Begins the first step. A `total` of 0 is unknown.
     pub fn new(name: &'static str, unit: Unit, total: u64) -> Progress {
         let bar = ProgressBar::hidden().with_finish(ProgressFinish::AndClear);
-        let progress = Progress(TERMINAL.add(bar));
+        let progress = Progress { bar: TERMINAL.add(bar), created: Instant::now() };
 
         progress.begin(name, unit, total);
         if is_shown() {
-            progress.0.enable_steady_tick(INTERVAL);
+            progress.bar.enable_steady_tick(INTERVAL);
         }
         progress
     }
 
     /// Begins the next step.
     pub fn begin(&self, name: &'static str, unit: Unit, total: u64) {
+        let created = self.created;
         let write = move |state: &ProgressState, line: &mut dyn Write| {
+            if created.elapsed() < INTERVAL {
+                return;
+            }
+
             let counts = counts(unit, state.pos(), state.len().unwrap_or(0), state.elapsed());
             write!(line, "{name}: {counts}").expect("a string takes any text");
         };
         let style = ProgressStyle::with_template("{line}").expect("the template is valid");
 
-        self.0.set_style(style.with_key("line", write));
-        self.0.reset();
-        self.0.set_length(total);
+        self.bar.set_style(style.with_key("line", write));
+        self.bar.reset();
+        self.bar.set_length(total);
     }
 
     pub fn add(&self, count: u64) {
-        self.0.inc(count);
+        self.bar.inc(count);
     }
 
     pub fn set(&self, done: u64, total: u64) {
-        self.0.set_position(done);
-        self.0.set_length(total);
+        self.bar.set_position(done);
+        self.bar.set_length(total);
     }
 }
 

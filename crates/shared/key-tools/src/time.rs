@@ -13,7 +13,8 @@ pub fn parse(text: &str, now: SystemTime) -> Option<SystemTime> {
     }
 
     let with_offset = text.parse::<DateTime<Utc>>().map(SystemTime::from);
-    with_offset.or_else(|_| humantime::parse_rfc3339_weak(text)).ok()
+    let time = with_offset.or_else(|_| humantime::parse_rfc3339_weak(text)).ok();
+    time.filter(|time| *time >= SystemTime::UNIX_EPOCH)
 }
 
 /// In UTC, and rounded down to a second. [`parse`] reads it.
@@ -33,7 +34,15 @@ fn ages_and_times_with_and_without_an_offset_are_read() {
     ] {
         assert_eq!(parse(typed, now).map(text).as_deref(), Some("2030-01-31T12:00:00Z"), "{typed}");
     }
-    for typed in ["", "soon", "2030-01-31", "2030-01-31T12:00:00+xx:00", "+00:00", "键键键"] {
+    for typed in [
+        "",
+        "soon",
+        "2030-01-31",
+        "2030-01-31T12:00:00+xx:00",
+        "+00:00",
+        "30-01-31T12:00:00Z",
+        "键键键",
+    ] {
         assert_eq!(parse(typed, now), None, "{typed}");
     }
 }

@@ -12,13 +12,12 @@ use testkit::programs::{metastore, metastorectl};
 
 use crate::ctl::member::Member;
 
-/// Longer than the time before the line first appears.
+/// Longer than the time between two drawings.
 const DELAY: Duration = Duration::from_millis(400);
 /// On a loaded machine, a command may end before its thread has drawn.
 const ATTEMPTS_MAX: usize = 5;
 
-const ERASE_LINE: &str = "\r\x1b[K";
-const WRAP_OFF: &str = "\x1b[?7l";
+const ERASE_LINE: &str = "\r\x1b[2K";
 
 #[test]
 fn long_commands_show_a_line_that_leaves_no_trace() {
@@ -86,7 +85,7 @@ fn the_line_of_an_offline_check_waits_for_the_command_that_prints_the_key() {
 /// `line` must show the `step`, and leave the screen that `plain` leaves without any progress.
 fn compare(member: &Member, line: &str, step: &str, plain: &str) -> String {
     let mut attempts = (0..ATTEMPTS_MAX).map(|_| on_terminal(member, line));
-    let text = attempts.find(|text| text.contains(&format!("{WRAP_OFF}{step}: ")));
+    let text = attempts.find(|text| text.contains(&format!("{ERASE_LINE}{step}: ")));
     let text = text.unwrap_or_else(|| panic!("{line} shows no step {step}"));
 
     let rows = text.split_inclusive('\n');
