@@ -4,7 +4,6 @@
 //! cert-manager and of the Prometheus operator without their schemas.
 
 use std::path::Path;
-use std::process::Command;
 
 use e2e::until;
 use e2e::yaml::documents;
@@ -14,8 +13,8 @@ use testkit::programs::{bare, checkout, skipped};
 
 use super::{ApiServer, Cluster, kube_apiserver};
 
-/// A commit whose chart runs its pods as root. Volumes and Helm's stored values outlive it.
-const OLDER_RELEASE: &str = "648502091398cf74231405dd51efedb6f8c79989";
+/// A chart that runs its pods as root. Volumes and Helm's stored values outlive it.
+const OLDER_CHART: &str = "dev/e2e/testdata/recordings/6485020-chart.tar.xz";
 const CORE: &str = "/api/v1/namespaces/shop";
 const STATEFUL_SETS: &str = "/apis/apps/v1/namespaces/shop/statefulsets";
 const CHECK: &str = "check: pre-upgrade";
@@ -147,12 +146,7 @@ impl Kubernetes {
             return skipped("there is no helm (conda-forge: kubernetes-helm)");
         }
         let directory = kubernetes.server.directory.path();
-        let mut git = Command::new("git");
-        git.current_dir(checkout()).args(["archive", "--output"]).arg(directory.join("older.tar"));
-        if !run(git.args([OLDER_RELEASE, "deploy/helm"]), b"").is_ok_and(|git| git.code == Some(0))
-        {
-            return skipped("this checkout lacks the older chart");
-        }
+        std::fs::copy(checkout().join(OLDER_CHART), directory.join("older.tar")).expect("copied");
         kubernetes.run("tar", "--extract --file=older.tar").expect("extracted");
         std::os::unix::fs::symlink(checkout().join("deploy/helm"), directory.join("chart"))
             .expect("linked");
