@@ -175,7 +175,7 @@ impl SavePlanner {
             due_bytes => self.since_attempt.log_bytes >= due_bytes,
         };
 
-        if is_due && self.last_check.save_fits || inputs.is_requested {
+        if (is_due && self.last_check.save_fits) || inputs.is_requested {
             return Some(Step::Save);
         }
         (!is_sweeping && !self.is_disk_short()).then_some(Step::Clean)
@@ -192,7 +192,7 @@ impl SavePlanner {
         let may_retry = now_ms >= self.retry_ms;
         let mut usage = self.usage(disk);
         usage.can_shrink |= disk_planner.room().is_full && may_retry && self.failed.is_none();
-        if self.failed.is_some() && !may_retry || disk.is_unloaded {
+        if (self.failed.is_some() && !may_retry) || disk.is_unloaded {
             usage.stale_bytes = 0;
         }
         usage.can_shrink &= !disk.is_unloaded;
@@ -244,7 +244,7 @@ impl SavePlanner {
     /// Whether the member may allocate its reserve, of which the engine needs `engine_bytes`.
     pub fn may_take_reserve(&self, is_log_full: bool, engine_bytes: u64) -> bool {
         // RocksDB repeats a failed flush by itself, and needs the reserve for that.
-        let lacks_space = is_log_full || self.is_disk_short() && self.failed.is_some();
+        let lacks_space = is_log_full || (self.is_disk_short() && self.failed.is_some());
         let needs_reserve = lacks_space && engine_bytes > 0;
         !self.is_busy() && !needs_reserve
     }

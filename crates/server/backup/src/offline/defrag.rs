@@ -41,7 +41,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
 
     let opened = engines::open(&config, &data_dir)?;
     let before = opened.engine.size().total_bytes;
-    opened.controls.upkeep.compact().context("rewrite the files")?;
+    opened.controls.upkeep.defragment().context("rewrite the files")?;
     let after = opened.engine.size().total_bytes;
     let text = format!("{} before, {} after\n", size(before), size(after));
     let json = json!({"defragmented": true, "bytes_before": before, "bytes_after": after});

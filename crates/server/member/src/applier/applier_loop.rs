@@ -304,7 +304,7 @@ impl ApplierLoop {
                 }
             }
             ApplierMessage::FreeSpace(reply) => outputs.state_saver.free_space(reply),
-            ApplierMessage::CheckState(reply) => drop(reply.send(outputs.state_saver.check())),
+            ApplierMessage::CheckState(reply) => drop(reply.send(outputs.state_saver.read_back())),
             ApplierMessage::RewriteState(reply) => outputs.state_saver.rewrite(reply),
             ApplierMessage::Settings { quota, slow_apply } => {
                 outputs.slow.set_limit(slow_apply);
@@ -358,7 +358,7 @@ impl ApplierLoop {
         let given_up = self.outputs.pending.time_out_all();
         self.outputs.pending.send_replies();
         self.inbox.push_back(ApplierInput::Withdrawn(given_up));
-        self.outputs.state_saver.end();
+        self.outputs.state_saver.cancel();
         self.inbox.push_back(ApplierInput::Unload);
         self.run_applier(now)?;
         // Only now, when no reader can begin another hold on the old data.

@@ -168,7 +168,7 @@ impl Upkeep for FlushMethod {
         self.flusher.clean_slice()
     }
 
-    fn compact(&self) -> Result<(), EngineError> {
+    fn defragment(&self) -> Result<(), EngineError> {
         if !self.save_fits() {
             let source = std::io::ErrorKind::StorageFull.into();
             return Err(EngineError::Storage { operation: "compact", source });

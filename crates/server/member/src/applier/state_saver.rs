@@ -126,7 +126,7 @@ impl StateSaver {
             return;
         }
 
-        self.end();
+        self.cancel();
         let saving = Arc::clone(&self.engine.saving);
         let state = AppliedState::of(state);
         self.spawn(move |is_cancelled| {
@@ -141,7 +141,7 @@ impl StateSaver {
         while self.is_running() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
         }
-        self.end();
+        self.cancel();
     }
 
     fn begin_save(&mut self, state: &State) {
@@ -218,7 +218,7 @@ impl StateSaver {
     }
 
     /// Cancels a job that is running, and waits for its end.
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn cancel(&mut self) {
         if let Some(job) = self.job.take() {
             job.end();
         }
@@ -227,7 +227,7 @@ impl StateSaver {
 
     /// Uses another engine from now on.
     pub(crate) fn replace(&mut self, engine: EngineControls) {
-        self.end();
+        self.cancel();
         std::mem::replace(&mut self.engine, engine).saving.discard();
         self.outlast_full_disk();
         self.planner.replace_state();
@@ -279,7 +279,7 @@ impl StateSaver {
         }
     }
 
-    pub(crate) fn check(&self) -> StateCheck {
+    pub(crate) fn read_back(&self) -> StateCheck {
         let upkeep = Arc::clone(&self.engine.upkeep);
         Box::new(move |throttle| upkeep.read_back(throttle))
     }
@@ -321,7 +321,7 @@ impl StateSaver {
 impl Drop for StateSaver {
     fn drop(&mut self) {
         // No thread writes into the directory after its lock is released for another process.
-        self.end();
+        self.cancel();
         self.disk_meter.reserve.release();
         self.engine.saving.close();
     }

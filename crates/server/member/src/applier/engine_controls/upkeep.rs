@@ -48,7 +48,7 @@ pub trait Upkeep: Send + Sync {
     ///
     /// # Errors
     /// The files cannot be written.
-    fn compact(&self) -> Result<(), EngineError> {
+    fn defragment(&self) -> Result<(), EngineError> {
         Ok(())
     }
 }

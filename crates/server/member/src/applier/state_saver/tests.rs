@@ -164,7 +164,7 @@ fn the_report_of_a_cancelled_save_does_not_end_the_next_one() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut world = World::new(folder.path());
     world.put(200_000);
-    world.state_saver.end();
+    world.state_saver.cancel();
     world.put(600_000);
 
     assert_eq!(world.report(), None);
