@@ -10,7 +10,7 @@ service=
 
 # The first member of a cluster is not ready until others are installed, so its installation waits only briefly.
 START_SECONDS_MAX=10
-# An upgrade waits for a member that was ready, which paces a rollout. The member may have lost its quorum, though.
+# An upgrade waits for a member that was ready, so a rollout goes one by one. The member may have lost its quorum, though.
 RESTART_SECONDS_MAX=60
 
 # Since Debian 13, etcd-server has this file in /usr/lib, which is the same directory. dpkg takes the two names for two files. If it

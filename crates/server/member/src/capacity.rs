@@ -92,7 +92,7 @@ impl DataSize {
 /// The data does not fit the memory engine.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "the data needs {} of memory or more, and the memory limit of {} leaves room for {}: {}",
+    "the data needs {} of memory or more, and the memory limit of {} is enough for {}: {}",
     size(self.needed_bytes),
     size(self.capacity.limit_bytes),
     size(self.capacity.bytes),

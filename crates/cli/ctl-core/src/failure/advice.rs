@@ -1,7 +1,7 @@
 //! What to do after an error of a server.
 
 const NO_SPACE: &str = "The data has reached `--quota-backend-bytes`, or the disk or the memory is full: the log of the member \
-                        says which. Add room, or delete keys and run `compaction`. Then run `alarm disarm`: \
+                        says which. Add space, or delete keys and run `compaction`. Then run `alarm disarm`: \
                         docs/operations/out-of-space.md";
 const CORRUPT: &str = "A member has other data than the others, or a migration has moved the data. `explain` says which: docs/repair.md";
 

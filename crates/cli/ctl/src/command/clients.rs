@@ -97,7 +97,7 @@ async fn fetch(
     let list = cluster.call(request).await;
     list.map_err(|failure| match failure.is_unknown_call() {
         true => Failure::error("this member does not count its clients")
-            .advise("It is etcd or an older MetaStore. Name a newer member in `--endpoints`."),
+            .advise("It is etcd. Name a member of MetaStore in `--endpoints`."),
         false => failure,
     })
 }

@@ -34,7 +34,7 @@ impl Repair {
         // A second request could arrive after the repair has begun, and would allow another one.
         let allowed = cluster.call(RepairAllowRequest { id: member.id }).await;
         allowed.map_err(|failure| match failure.is_unknown_call() {
-            true => failure.advise("This member is etcd, or a MetaStore without automatic repair."),
+            true => failure.advise("This member is etcd."),
             false => failure,
         })?;
         match output.format {

@@ -54,6 +54,9 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
     Err(failed)
 }
 
+/// A cluster rises to this level without `upgrade finalize`.
+const AUTOMATIC_LEVEL: u64 = 5;
+
 fn print(
     output: Output,
     status: &own_pb::UpgradeResponse,
@@ -82,6 +85,9 @@ fn print(
     output.table(&Table { columns: vec!["ID", "NAME", "FORMAT LEVELS"], rows: rows.collect() })?;
     let next = match (available_level, obstacle.as_str()) {
         _ if *active_level > level_before => "The upgrade is finalized.".to_owned(),
+        _ if *active_level < AUTOMATIC_LEVEL => {
+            format!("Level {AUTOMATIC_LEVEL} is activated once all members respond.")
+        }
         (0, "") => "There is nothing to finalize.".to_owned(),
         (0, obstacle) => format!("The upgrade cannot be finalized: {obstacle}."),
         (level, _) => format!("`upgrade finalize` activates level {level}."),

@@ -66,7 +66,7 @@ fn fit_rocksdb(config: &mut Config) {
     {
         tracing::warn!(
             bytes,
-            "--rocksdb-cache-bytes does not fit the memory limit: the cache is smaller, and leaves little room for keys"
+            "--rocksdb-cache-bytes does not fit the memory limit: the cache is smaller, and leaves little memory for keys"
         );
     }
 }

@@ -20,8 +20,8 @@ const SWAP_NEXT: &str = "Swap the next member once `/readyz?exclude=takeover` of
 const START_MISSING: &str = "Start the missing members. If they run, they may have a quorum of \
     their own: ask them, and repair the network. Keep all data directories: \
     docs/repair.md#lost-quorum";
-const CHECK_PEERS: &str = "Check the network between the peer URLs, the peer certificates and the \
-    disks. The logs of the members say what fails: docs/repair.md#lost-quorum";
+const CHECK_PEERS: &str = "Check the network between the peer URLs, the peer certificates, the \
+    disks and the releases. The logs of the members say what fails: docs/repair.md#lost-quorum";
 const CHECK_ENDPOINT: &str = "Check the address, which needs `https://` for a member with TLS, the \
     certificates, and whether the member runs.";
 
@@ -258,7 +258,9 @@ impl<'a> Member<'a> {
         let name = name.unwrap_or_else(|| format!("{id:x}"));
         let name = match (survey.endpoints.iter().find(is_own), listed) {
             (Some(endpoint), _) => endpoint.name.clone(),
-            (None, Some(it)) if survey.shows_urls => format!("{name} ({})", it.peer_urls.join(",")),
+            (None, Some(it)) if survey.shows_urls && !it.peer_urls.is_empty() => {
+                format!("{name} ({})", it.peer_urls.join(","))
+            }
             (None, _) => name,
         };
 

@@ -17,7 +17,7 @@ const FULL_TENANT: &str = "Raise its quota with `keyspace update`. Or run `du`, 
     `alarm disarm` with its `--keyspace`: docs/keyspaces.md#a-full-tenant";
 const FULL_STORE: &str = "`du` shows what takes it. Compact, or raise the quota. Then run \
     `alarm disarm`: docs/operations/out-of-space.md";
-const FULL_MEMBER: &str = "If you have made room below the quota, run `alarm disarm`. Otherwise \
+const FULL_MEMBER: &str = "If the data is below the quota again, run `alarm disarm`. Otherwise \
     its log says whether its disk or its memory is full: docs/operations/out-of-space.md";
 
 struct Alarm<'a> {
@@ -115,7 +115,7 @@ fn alarms(report: &Report) -> impl Iterator<Item = Alarm<'_>> {
 fn find_alarm(alarm: &Alarm<'_>, member: &str, found: &mut Found) {
     let (kind, what, advice): (_, &str, _) = match alarm.name {
         "NOSPACE" if alarm.member == 0 => (Kind::NoSpace, "Writes are stopped", FULL_MEMBER),
-        "NOSPACE" => (Kind::NoSpace, &format!("{member} has run out of room"), FULL_MEMBER),
+        "NOSPACE" => (Kind::NoSpace, &format!("{member} has run out of space"), FULL_MEMBER),
         "CORRUPT" if alarm.member == 0 => (
             Kind::Corrupt,
             "A migration has moved the data to another cluster, or the members disagree",

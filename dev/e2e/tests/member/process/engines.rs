@@ -13,7 +13,7 @@ const FLAGS: [&str; 2] = ["--unsafe-no-fsync", "--log-segment-bytes=4194304"];
 /// Below [`LARGE_MB`].
 const LOW_LIMIT: &str = "--max-memory-bytes=9000000";
 const LARGE_MB: usize = 10;
-const TOO_LARGE: &str = "the memory limit of 9.0 MB leaves room for";
+const TOO_LARGE: &str = "the memory limit of 9.0 MB is enough for";
 
 fn fill(member: &Member, megabytes: usize) {
     let value = "x".repeat(500_000);

@@ -52,7 +52,7 @@ situations! {
     a_full_store: "The store is full (alarm NOSPACE)";
     a_tenant_that_fills_the_store: "The store is full*the tenant shop has", "The store is full";
     a_full_tenant: "The keyspace shop has the alarm NOSPACE", "m1 has answered * with ResourceExhausted";
-    a_full_disk: "m3 *has run out of room (alarm NOSPACE)", "* has run out of room";
+    a_full_disk: "m3 *has run out of space (alarm NOSPACE)", "* has run out of space";
     a_cutover: "A migration has moved the data";
     a_slow_disk: "m1 has a slow disk";
     a_damaged_file: "m1 has found * damaged files";

@@ -18,7 +18,7 @@ use crate::obstacle::Obstacle;
 /// The texts of `EAI_NONAME` and `EAI_NODATA`. The standard library does not keep their codes.
 const NO_SUCH_NAME: [&str; 2] = ["Name or service not known", "No address associated"];
 
-// The chart sets the variables, because the image of an earlier release ignores them, and would reject the flags.
+// The chart sets the variables.
 #[derive(Debug, Args)]
 pub(super) struct Rollout {
     /// Change nothing and fail if restarting the listed members, from the last to the first, would cost the quorum.
