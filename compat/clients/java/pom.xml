@@ -8,21 +8,12 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
-  <dependencyManagement>
-    <dependencies>
-      <dependency>
-        <!-- jetcd needs Vert.x 4.5, and names a patch release that not every mirror has. -->
-        <groupId>io.vertx</groupId>
-        <artifactId>vertx-grpc</artifactId>
-        <version>4.5.35</version>
-      </dependency>
-    </dependencies>
-  </dependencyManagement>
   <dependencies>
     <dependency>
+      <!-- With 0.8.8, Maven mixes Netty 4.1 and 4.2, and the first call fails. -->
       <groupId>io.etcd</groupId>
       <artifactId>jetcd-core</artifactId>
-      <version>0.8.8</version>
+      <version>0.8.7</version>
     </dependency>
     <dependency>
       <!-- The client logs through slf4j; what it says is not part of the story. -->
