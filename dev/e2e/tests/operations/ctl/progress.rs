@@ -85,7 +85,11 @@ fn the_line_of_an_offline_check_waits_for_the_command_that_prints_the_key() {
 /// `line` must show the `step`, and leave the screen that `plain` leaves without any progress.
 fn compare(member: &Member, line: &str, step: &str, plain: &str) -> String {
     let mut attempts = (0..ATTEMPTS_MAX).map(|_| on_terminal(member, line));
-    let text = attempts.find(|text| text.contains(&format!("{ERASE_LINE}{step}: ")));
+    let shows_step = |text: &String| {
+        let mut erased = text.rsplit(ERASE_LINE).skip(1);
+        erased.any(|line| line.contains(&format!("{step}: ")))
+    };
+    let text = attempts.find(shows_step);
     let text = text.unwrap_or_else(|| panic!("{line} shows no step {step}"));
 
     let rows = text.split_inclusive('\n');

@@ -34,8 +34,9 @@ fn expect_no(cluster: &Cluster, reason: &str) {
     cluster.fails(1, "member ok-to-stop m1", reason);
     assert!(!console_promises(cluster));
 
-    let status = cluster.eventually(1, "region status", reason);
-    assert!(status.contains("does not survive the loss of a voter"), "{status}");
+    // While the first entry after a pause is on its way, its receivers count as behind.
+    let status = cluster.eventually(1, "region status", "does not survive the loss of a voter");
+    assert!(status.contains(reason), "{status}");
 
     let rollout = format!("{} --before-restarts", list(cluster, &FOUNDERS));
     for arguments in [rollout, list(cluster, &[2, 3])] {
