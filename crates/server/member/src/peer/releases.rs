@@ -15,7 +15,8 @@ use super::incoming::Refusal;
 /// The members whose rejection is logged. A cluster has fewer, but a caller can name any id.
 const REJECTED_MAX: usize = 64;
 
-/// A rejected member connects again several times a second. After this time, it no longer runs.
+/// A rejected member connects again several times a second. After so long without an attempt, it
+/// counts as lost, like any other member that does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// A member that this one has rejected.
